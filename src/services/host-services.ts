@@ -366,7 +366,7 @@ export class HostServices implements ServiceOperations {
     const readPorts = (reader: StoreReader) => {
       opened = watches.map((openedPorts) => openedPorts(reader, change.remove));
     };
-    const storage = { ...found, substitutes, abandonsData: stack.AbandonData, isDryRun: stack.DryRun };
+    const storage = { ...found, substitutes, abandonsData: stack.AbandonData, mayLackImages: stack.DryRun };
     const { changes, error } = stack.DryRun
       ? await services.plan(request, storage, readPorts)
       : { changes: await services.deploy(request, storage) };

@@ -10,7 +10,7 @@ import type { SurveyRequest } from "./model/protocol.ts";
 import { serviceTable } from "./model/records.ts";
 import type { ReadImage } from "./pin-image.ts";
 import { groupNeeds } from "./storage/groups.ts";
-import { distinctSlots, type Service, storageUses } from "./storage/mounts.ts";
+import { declaredSlotVolumes, distinctSlots, type Service, slotsOf, storageUses } from "./storage/mounts.ts";
 import { readStorage } from "./storage/record.ts";
 import { applyRules } from "./storage/rules.ts";
 import { imageIn, type Survey } from "./storage/survey.ts";
@@ -45,7 +45,12 @@ export function surveyFor(node: ClusterNode, specs: readonly ServiceSpec[], stac
   const startsFirst = ({ spec }: Service) =>
     [spec.Update.Order, spec.Rollback?.Order].includes("start-first");
   return {
-    sources: sources.map(({ source }) => source),
+    sources: [
+      ...sources.map(({ source }) => source),
+      ...services
+        .filter(({ spec }) => isRequested(spec.Name))
+        .flatMap((service) => slotsOf(service).flatMap((slot) => declaredSlotVolumes(service, slot))),
+    ],
     images: services
       .filter((service) => names.has(service.spec.Name) && (hasStorage(service) || startsFirst(service)))
       .flatMap(({ spec }) => spec.Container.Command.Image ?? []),

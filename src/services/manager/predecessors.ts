@@ -8,8 +8,10 @@ import { isGlobal, type Mount, type RelativeMount, type ServiceSpec } from "../.
 import { nodeTable } from "../../cluster/index.ts";
 import { shellQuote, type TreeEntry, treeDigest } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
+import { matches } from "../model/constraints.ts";
 import type { MountedData } from "../model/protocol.ts";
 import { serviceTable } from "../model/records.ts";
+import { isStorage, keepsVolumes, slotVolume } from "../storage/mounts.ts";
 import { isCurrent, readStorage } from "../storage/record.ts";
 import { copiesOf, type Survey } from "../storage/survey.ts";
 
@@ -114,17 +116,38 @@ export function whyServiceIsUnsafe(
       return `${conflict}. To keep it, ${remedy} ${target} and deploy again. To start without it, use --abandon-data`;
     }
 
-    const { Type, Source, Volume } = mount;
+    const { Type, Volume } = mount;
+    const isKept = Type === "volume" && keepsVolumes(spec) && !isGlobal(spec);
+    const Source = mount.Source || (isKept ? slotVolume(spec.Name, 1, target) : "");
     if (Source === "" || Source.includes("{{") || Volume?.Options.device !== undefined) return [];
-    if (Type === "bind")
-      return hasFiles(facts, Source) || isGlobal(spec)
-        ? [] // the storage rules send the service to its files
-        : `${conflict}, but the service mounts ${Source}, which is empty. Mount ${data.path} instead, or copy the files`;
+    if (Type === "bind") {
+      const reason = whyOutOfReach(facts, spec, data, mount);
+      return reason === undefined ? [] : `${conflict}, but ${reason}`;
+    }
     if (Source === volume || isMounted(facts.reader, Source)) return [];
     if (copiesOf(facts, Source).length > 0 || isBound(facts.reader, Source))
       return whyOutdated(facts, data, Source) ?? [];
     return `${conflict}. ${choicesFor(facts, data, Source)}`;
   });
+}
+
+/** Explains how a service could start on a node whose host directory has no files. */
+function whyOutOfReach(
+  facts: MountFacts,
+  spec: ServiceSpec,
+  data: Predecessor,
+  mount: Mount,
+): string | undefined {
+  const holders = copiesOf(facts, mount.Source).flatMap(({ IsEmpty, hostname }) => (IsEmpty ? [] : hostname));
+  const other = nodeTable
+    .list(facts.reader)
+    .filter((node) => node.availability !== "drain" && matches(node, spec.Constraints))
+    .find(({ hostname }) => !holders.includes(hostname));
+  if (other === undefined || isGlobal(spec)) return undefined;
+  if (!holders.includes(data.hostname))
+    return `the service mounts ${mount.Source}, which is empty. Mount ${data.path} instead, or copy the files`;
+  if (!mount.ReadOnly && isStorage(mount, spec.Failover)) return undefined; // the storage rules send it to its files
+  return `the service could start on ${other.hostname}. Add the constraint node.hostname==${data.hostname}`;
 }
 
 /** A copy misses whatever is written to its source after the import begins. */

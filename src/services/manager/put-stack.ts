@@ -151,9 +151,11 @@ export function putStack(
       const report = (problem: WeftError) => problems.add("service", spec.Name, problem);
       const service = putService(transaction, { ...deps, report }, desired, previous);
       written.push(service);
+      if (service.statedReplicas !== undefined)
+        serviceTable.put(transaction, service.id, { ...service, statedReplicas: undefined });
       shareLogin(transaction, deps.index, service, stack.logins ?? []);
       if (service !== previous) return previous === undefined ? "created" : "updated";
-      if (holders.includes(service)) serviceTable.put(transaction, service.id, service);
+      if (!serviceTable.has(transaction, service.id)) serviceTable.put(transaction, service.id, service);
       return "unchanged";
     }),
   );

@@ -66,7 +66,7 @@ const stepDownTimeoutMs = 5000;
 const stepDownPollMs = 200;
 
 /** For callers that have not asked the nodes about storage. */
-const noSurvey: StorageRequest = { responses: [], images: new Map() };
+const noSurvey: StorageRequest = { responses: [], images: new Map(), mayLackImages: true };
 
 /** Manager-side operations on services and tasks. */
 export class Services {
@@ -171,7 +171,9 @@ export class Services {
           "SERVICE_CHANGED",
           `service ${service.spec.Name} was modified by another request. Inspect it and retry the update`,
         );
-      const updated = putService(transaction, depsFor([spec], deps), spec, service);
+      const { statedReplicas = service.spec.Replicas } = service;
+      const scaled = spec.Replicas === service.spec.Replicas ? service : { ...service, statedReplicas };
+      const updated = putService(transaction, depsFor([spec], deps), spec, scaled);
       shareLogin(transaction, this.index, updated, logins);
       return this.#checkStorage(transaction, storage, updated, service);
     });

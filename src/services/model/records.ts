@@ -44,6 +44,8 @@ const ServiceRecord = recordOf({
    */
   taskVersion: z.number(),
   spec: ServiceSpec,
+  /** Set once a command has scaled the service: the replicas that its file or `service create` asked for. */
+  statedReplicas: z.number().optional(),
   /** The rollback target. */
   previous: recordOf({ spec: ServiceSpec, taskVersion: z.number() }).optional(),
   /** Unset until the first rolling update. */

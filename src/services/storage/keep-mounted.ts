@@ -19,8 +19,11 @@ export function keepMounted(check: Check): void {
     }
 }
 
+/** A stack without services is being removed, which keeps its data for the next deploy. */
 function hasLeftFile({ facts: { file } }: Check, { service, stack }: StorageUser): boolean {
-  return file !== undefined && stack === file.stack && !file.services.includes(service);
+  return (
+    file !== undefined && file.services.length > 0 && stack === file.stack && !file.services.includes(service)
+  );
 }
 
 function checkReplica(check: Check, service: Service, record: StorageRecord, user: StorageUser): void {

@@ -5,7 +5,16 @@ import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
 import { matches } from "../model/constraints.ts";
 import { whyDisputed } from "./explain.ts";
 import type { Need } from "./groups.ts";
-import { describeSource, distinctSlots, isPath, overlaps, type Service, storageUses } from "./mounts.ts";
+import {
+  declaredSlotVolumes,
+  describeSource,
+  distinctSlots,
+  isPath,
+  overlaps,
+  type Service,
+  slotsOf,
+  storageUses,
+} from "./mounts.ts";
 import { nameOf } from "./pins.ts";
 import { type Holder, isCurrent, isPerNode, type StorageRecord } from "./record.ts";
 import type { Check } from "./request.ts";
@@ -123,11 +132,11 @@ function createdAt({ facts }: Check, { source, node }: StorageRecord): number | 
 
 /** Whether any of `services` mounts some of a volume or directory. */
 export function isMounted(services: readonly Service[], source: string): boolean {
-  return services.some((service) =>
-    distinctSlots(service).some((slot) =>
-      storageUses(service, slot).some((use) => overlaps(use.source, source)),
-    ),
-  );
+  const sourcesOf = (service: Service) => [
+    ...distinctSlots(service).flatMap((slot) => storageUses(service, slot).map((use) => use.source)),
+    ...slotsOf(service).flatMap((slot) => declaredSlotVolumes(service, slot)),
+  ];
+  return services.flatMap(sourcesOf).some((other) => overlaps(other, source));
 }
 
 /** Whether a global service writes to a volume or directory, so that each node is expected to have its own. */

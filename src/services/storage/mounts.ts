@@ -148,6 +148,12 @@ export function anonymousTargets(
   return [...new Set([...own.map(targetOf), ...fromImage])].filter((path) => !systemDirectory.test(path));
 }
 
+/** Names the anonymous volumes that a slot's own mounts ask for. Someone may import data into them before it starts. */
+export function declaredSlotVolumes({ spec }: Service, slot: number): readonly string[] {
+  const targets = keepsVolumes(spec) ? anonymousTargets(spec.Container.Command.Mounts) : [];
+  return targets.map((target) => slotVolume(spec.Name, slot, target));
+}
+
 /** Whether a mount is at or below a path that an image declares with `VOLUME`, as database images do. */
 export function isImageVolume({ Volumes }: Pick<ImageConfig, "Volumes">, { Target }: Mount): boolean {
   return Volumes.some((path) => `${resolve("/", Target)}/`.startsWith(`${resolve("/", path)}/`));

@@ -4,10 +4,19 @@
 import type { NodeRecord } from "../../cluster/index.ts";
 import { groupBy, type Id, stackLabel } from "../../core/index.ts";
 import { matches } from "../model/constraints.ts";
-import { hasEnded, type TaskRecord } from "../model/records.ts";
+import { hasEnded, mayBeRunning, type TaskRecord } from "../model/records.ts";
 import { groupNeeds, type Need } from "./groups.ts";
 import { isMounted, isWrittenPerNode, type Location, locate, type Wanted } from "./locate.ts";
-import { describeSource, isPath, isStorage, projectOf, slotsOf, storageUses, volumeKind } from "./mounts.ts";
+import {
+  declaredSlotVolumes,
+  describeSource,
+  isPath,
+  isStorage,
+  projectOf,
+  slotsOf,
+  storageUses,
+  volumeKind,
+} from "./mounts.ts";
 import { anonymousCopies, nameOf } from "./pins.ts";
 import { isCurrent, isPerNode, type StorageUser, withUser } from "./record.ts";
 import type { Check, RequestedService } from "./request.ts";
@@ -74,7 +83,14 @@ function membersOf(check: Check, service: RequestedService): readonly Member[] {
         isInProject,
       };
     });
-    return [...own.map((source) => ({ ...plain, source, isInProject: source === project })), ...mounted];
+    const imported = (check.previous(service) ? [] : declaredSlotVolumes(service, slot))
+      .filter((source) => copiesOf(check.facts, source, service).some(({ IsEmpty }) => !IsEmpty))
+      .map((source) => ({ ...plain, source, isWriter: true }));
+    return [
+      ...imported,
+      ...own.map((source) => ({ ...plain, source, isInProject: source === project })),
+      ...mounted,
+    ];
   });
 }
 
@@ -106,6 +122,7 @@ function locateGroup(check: Check, group: Group): Located | undefined {
   const obstacle = whyApart(check, group, eligible);
   if (obstacle !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", obstacle);
 
+  reinstate(check, group, eligible);
   const results = Array.from(
     groupBy(members, ({ source }) => source),
     ([source, same]) => {
@@ -122,6 +139,20 @@ function locateGroup(check: Check, group: Group): Located | undefined {
   const conflict = whyUnclear(check, existing, hasAll);
   if (conflict !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", conflict);
   return { locations, candidates: eligible.filter(({ id }) => hasAll(id)) };
+}
+
+/** An update that abandoned a directory may fail and be undone, so a copy that is still being written is current. */
+function reinstate(check: Check, group: Group, eligible: readonly NodeRecord[]): void {
+  const { storage, facts } = check;
+  const running = tasksOf(check, group).filter(
+    (task) => mayBeRunning(task) && eligible.some(({ id }) => id === task.node),
+  );
+  for (const { service, slot, source } of group.members.filter(({ isWriter }) => isWriter))
+    for (const { node } of running.filter((task) => task.service === service.id && task.slot === slot)) {
+      const record = node && storage.get(source, node);
+      if (record?.state === "released" && isPath(source))
+        storage.update(record, facts.now, (latest) => ({ ...latest, state: "current" }));
+    }
 }
 
 /** Explains why a group's replicas can't share a node. */
@@ -206,7 +237,7 @@ function chooseNodes(
   const ready = new Set(facts.nodes.filter(({ isReady }) => isReady).map(({ node }) => node.id));
   prefer(({ id, availability }) => availability === "active" && ready.has(id));
   const available = nodes.length;
-  prefer(({ id }) => replicas > 1 && tasks.some(({ node }) => node === id));
+  prefer(({ id }) => tasks.some(({ node }) => node === id));
   for (const { source, service } of locations) {
     prefer(({ id }) => storage.get(source, id)?.state !== "released");
     // An empty volume or directory is where the operator has prepared it.

@@ -11,6 +11,7 @@ import { fillForSlot } from "../model/placeholders.ts";
 import { serviceTable } from "../model/records.ts";
 import {
   anonymousTargets,
+  declaredSlotVolumes,
   isPath,
   isStorage,
   keepsVolumes,
@@ -71,6 +72,9 @@ export function pinsOf(view: StorageView, service: Service, slot: number): reado
     ...storageUses(service, slot).map((_, at) => copiesFor(view, service, slot, at)),
     project === undefined ? [] : view.storage.copiesOf(project).filter(isCurrent),
     ...anonymousCopies(view, service, slot).map((record) => [record]),
+    ...declaredSlotVolumes(service, slot).map((name) =>
+      view.storage.copiesOf(name).filter(({ state }) => state === "planned"),
+    ),
   ];
   return pins.flatMap((copies) => (copies[0] === undefined ? [] : { source: copies[0].source, copies }));
 }

@@ -14,13 +14,13 @@ import { imageIn, type Survey } from "./survey.ts";
 export interface StorageRequest extends Survey {
   /** Whether the user allowed replicas to start without their data. */
   readonly abandonsData?: boolean | undefined;
-  /** A dry run hasn't built or shipped its images, so it passes whatever depends on one that it can't read. */
-  readonly isDryRun?: boolean | undefined;
+  /** Passes whatever depends on an image that can't be read. A dry run hasn't built or shipped its images. */
+  readonly mayLackImages?: boolean | undefined;
   /** For a deploy, the relative mounts that became uploads or volumes. */
   readonly substitutes?: readonly MountSubstitute[];
 }
 
-export type RequestedService = Service & Pick<ServiceRecord, "oneOff">;
+export type RequestedService = Service & Pick<ServiceRecord, "oneOff" | "statedReplicas">;
 
 /** How a request changes the cluster's services. */
 export interface ServiceChanges {
@@ -93,7 +93,7 @@ export class Check implements StorageView {
   }
 
   /** Returns a service as it was before the request. */
-  previous({ spec }: Service): Service | undefined {
+  previous({ spec }: Service): RequestedService | undefined {
     return this.facts.before.find((one) => one.spec.Name === spec.Name);
   }
 
@@ -117,7 +117,7 @@ export class Check implements StorageView {
   requireImage(asking: Service, service = asking): ImageConfig | undefined {
     const config = this.imageOf(service);
     const { Image = "" } = service.spec.Container.Command;
-    if (config === undefined && !this.facts.isDryRun)
+    if (config === undefined && !this.facts.mayLackImages)
       this.refuse(
         asking,
         "IMAGE_UNAVAILABLE",

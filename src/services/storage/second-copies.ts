@@ -83,7 +83,7 @@ function refuseReplicas(check: Check, write: Write): void {
   const { service, mount, source, isShared } = write;
   const { Replicas } = service.spec;
   if (isPerReplica(mount) || (isGlobal(service.spec) ? !isShared : Replicas < 2)) return;
-  const isAdded = isNewWriter(check, write) || Replicas > (check.previous(service)?.spec.Replicas ?? 0);
+  const isAdded = isNewWriter(check, write) || Replicas > allowedReplicas(check, service);
   const refuse = (reason: string, remedy: string) =>
     check.refuse(
       service,
@@ -175,10 +175,17 @@ function isDatabase(image: ImageConfig | undefined, { mount }: Write): boolean {
   return image !== undefined && isImageVolume(image, mount);
 }
 
-/** Whether the service wasn't running this command on the storage before the request. */
+/** Returns how many replicas a service had, or its file asks for if that is more. */
+function allowedReplicas(check: Check, service: Service): number {
+  const previous = check.previous(service);
+  return Math.max(previous?.spec.Replicas ?? 0, previous?.statedReplicas ?? 0);
+}
+
+/** Whether the service wasn't meant to run this command on the storage before the request. */
 function isNewWriter(check: Check, write: Write): boolean {
   const previous = check.previous(write.service);
-  if (previous === undefined || previous.spec.Replicas === 0 || !wasMounted(previous, write)) return true;
+  if (previous === undefined || allowedReplicas(check, previous) === 0 || !wasMounted(previous, write))
+    return true;
   return programOf(previous.spec.Container.Command) !== programOf(write.service.spec.Container.Command);
 }
 

@@ -1,8 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { bundleLabel } from "../../../src/api/index.ts";
-import { volumeBindingKey, volumeBindingTable } from "../../../src/services/model/storage.ts";
 import { latestSecrets } from "../../../src/services/secrets/index.ts";
+import { changeStorage } from "../../../src/services/storage/record.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 import { nodeAt, placementOf, problemsOf, specWith } from "./stateful-world.ts";
 
@@ -39,7 +39,7 @@ test("tasks wait for the next deploy after the project directory is released", a
   const world = await worldOf(2);
   await deployFrom(world, 2, "/srv", "web", 0);
   await world.store.transact((transaction) =>
-    volumeBindingTable.delete(transaction, volumeBindingKey("web", 1, "app.project")),
+    changeStorage(transaction, (storage) => storage.release("app.project", nodeAt(world, 2), 0)),
   );
   await world.put({ Replicas: 1 });
   await world.run(5000);
@@ -80,8 +80,11 @@ test("neither a new directory nor a new constraint separates a service from its 
   const services = [specWith("web", [mount], { Constraints: [`node.id==${nodeAt(world, 1).id}`] })];
   await assert.rejects(
     world.services.deploy({ ...stack, services, origin: nodeAt(world, 2) }),
-    /constraints of web exclude.*copy the files/,
+    /leave behind directory .srv.web on host2/,
   );
   const relocated = [specWith("web", [{ ...mount, Source: "/tmp/checkout/web" }])];
-  await assert.rejects(world.services.deploy({ ...stack, services: relocated }), /are in \/srv\/web on/);
+  await assert.rejects(
+    world.services.deploy({ ...stack, services: relocated }),
+    /leave behind directory .srv.web on/,
+  );
 });

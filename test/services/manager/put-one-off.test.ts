@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { serviceLabel } from "../../../src/core/index.ts";
-import { volumeBindingTable } from "../../../src/services/model/storage.ts";
+import { storageTable } from "../../../src/services/storage/record.ts";
 import { worldOf } from "./service-world.ts";
 import { placementOf, specWith, volume } from "./stateful-world.ts";
 
@@ -22,7 +22,11 @@ test("a one-off has its service's data and policy label, but no ports or binding
   assert.equal(placementOf(world), "db.1@1 db.run@1");
   for (const { container } of world.running) assert.equal(container.Labels[serviceLabel], "db");
   assert.deepEqual(
-    [job.spec.Ports, volumeBindingTable.list(world.store).length, world.services.status().length],
+    [
+      job.spec.Ports,
+      storageTable.list(world.store).flatMap(({ users }) => users).length,
+      world.services.status().length,
+    ],
     [[], 1, 1],
   );
 });

@@ -12,14 +12,10 @@ import type { ContainerMounts } from "../../../src/containers/index.ts";
 import { composeProjectLabel, composeServiceLabel, taskLabel } from "../../../src/core/index.ts";
 import { mountedData } from "../../../src/services/agent/mounted-data.ts";
 import { contentAt } from "../../../src/services/agent/task-storage.ts";
-import { resolveMounts, surveyMounts } from "../../../src/services/manager/relative-mounts.ts";
+import { resolveMounts, withMountQuestions } from "../../../src/services/manager/relative-mounts.ts";
 import { StackProblems } from "../../../src/services/manager/stack-problems.ts";
-import {
-  type MountedDataRequest,
-  mountedDataRpc,
-  type SurveyItem,
-} from "../../../src/services/model/protocol.ts";
-import { dataTable } from "../../../src/services/model/storage.ts";
+import type { SurveyItem } from "../../../src/services/model/protocol.ts";
+import { surveyFor } from "../../../src/services/survey-storage.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
 import { nodeAt } from "./stateful-world.ts";
@@ -56,15 +52,19 @@ class Site {
     );
     assert.deepEqual(errors, []);
     const request = StackSpec.parse({ ...spec, AbandonData });
-    const collect = (method: unknown, body: MountedDataRequest & { readonly sources: string[] }) =>
-      this.#ask<unknown>(async () =>
-        method === mountedDataRpc ? this.#report(body) : this.#survey(body.sources),
-      );
-    const node = { manager: { store }, nodeRpc: { collect } } as unknown as ClusterNode; // all that a survey uses
-
+    const node = { manager: { store } } as unknown as ClusterNode; // all that the question depends on
+    const { sources, mounted } = withMountQuestions(
+      store,
+      "app",
+      request,
+      surveyFor(node, request.Services, "app"),
+    );
+    const responses = await this.#ask(async () => [
+      ...(await this.#survey(sources)),
+      ...(mounted ? await this.#report(mounted) : []).map((data) => ({ ...data, Kind: "mounted" as const })),
+    ]);
     const problems = new StackProblems();
-    const resolved = resolveMounts(await surveyMounts(node, "app", request), request, problems);
-    const responses = await this.#ask(() => this.#survey(dataTable.list(store).map(({ source }) => source)));
+    const resolved = resolveMounts({ reader: store, stack: "app", responses }, request, problems);
     await services.deploy(
       {
         name: "app",
@@ -75,7 +75,13 @@ class Site {
         configs: resolved.Configs,
         problems,
       },
-      { claims: new Map(), responses, abandonsData: AbandonData, substitutes: resolved.substitutes },
+      {
+        images: new Map(),
+        mayLackImages: true,
+        responses,
+        abandonsData: AbandonData,
+        substitutes: resolved.substitutes,
+      },
     );
     await this.world.run(10_000);
     const { Container, Configs } = services.find("app_db").spec;
@@ -100,8 +106,8 @@ class Site {
         items.push({
           Kind: "storage",
           Source,
-          Content,
-          IsFromSwarm: false,
+          Backing: Content === "file" ? "disposable" : Source.startsWith("/") ? "directory" : "local",
+          IsEmpty: Content === "empty",
           Created: this.importedAt,
           Writers: [],
         });
@@ -482,7 +488,7 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     deploy("/data"),
   ],
   "the project's anonymous volume, once imported": [
-    /^volume app_db.anonymous.data$/,
+    /^volume $/,
     database,
     anonymous,
     imported("app_db.anonymous.data"),
@@ -501,13 +507,13 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     deploy(""),
   ],
   "the project's host directory, on any node": [
-    /could start on host2\. Add the constraint node\.hostname==host1$/,
+    /^bind /,
     database,
     container(),
     hostDirectory("server/data"),
   ],
   "the project's read-only host directory, on any node": [
-    /could start on host2/,
+    /could start on host2\. Add the constraint node\.hostname==host1$/,
     database,
     container({}, "server/data", { isReadOnly: true }),
     hostDirectory("server/data"),

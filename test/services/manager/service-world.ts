@@ -11,12 +11,12 @@ import { MemoryStore } from "../../../src/core/store/index.ts";
 import { Orchestrator } from "../../../src/services/manager/orchestrator.ts";
 import type { ServiceDeps } from "../../../src/services/manager/put-service.ts";
 import { Services } from "../../../src/services/manager/services.ts";
-import type { StorageRequest } from "../../../src/services/storage/request.ts";
 import type { FilledTask } from "../../../src/services/model/placeholders.ts";
-import type { TaskReport } from "../../../src/services/model/protocol.ts";
+import type { StorageKind, TaskReport } from "../../../src/services/model/protocol.ts";
 import { digestOf, hasEnded, mayReturn } from "../../../src/services/model/records.ts";
-import { mayPersistWrites, volumeKind } from "../../../src/services/storage/mounts.ts";
 import { type BatchLimits, defaultBatchLimits } from "../../../src/services/scheduler/work-queue.ts";
+import { mayPersistWrites, volumeKind } from "../../../src/services/storage/mounts.ts";
+import type { StorageRequest } from "../../../src/services/storage/request.ts";
 import { seededRandom } from "../../network/cnm/deterministic.ts";
 
 /** Virtual time between reconciliation passes. */
@@ -36,6 +36,10 @@ export class ServiceWorld {
   listenFault: (task: FilledTask) => string = () => "";
   /** What each task reports along with the state `running`. */
   details: Partial<TaskReport> = {};
+  /** Returns the anonymous volumes that a task reports once it runs. */
+  anonymousOf: (task: FilledTask) => TaskReport["Anonymous"] = () => undefined;
+  /** Overrides what a node finds behind a mount. */
+  backingOf: (node: Id, source: string) => StorageKind | undefined = () => undefined;
   faultState: "failed" | "rejected" | "complete" = "failed";
   onStep = () => {};
   now = 1_800_000_000_000;
@@ -184,8 +188,9 @@ export class ServiceWorld {
       const Listeners = { checked: digestOf([{ protocol: "tcp", port: 80 }]), closed: ["80/tcp"] };
       return this.services.report(node, { Tasks: [{ Task: id, State: "running", Message, Listeners }] });
     }
+    const details = { Anonymous: this.anonymousOf(task), ...this.details };
     await (fault === undefined
-      ? this.services.report(node, { Tasks: [{ Task: id, State: "running", Message: "", ...this.details }] })
+      ? this.services.report(node, { Tasks: [{ Task: id, State: "running", Message: "", ...details }] })
       : this.#report(node, id, this.faultState, fault));
   }
 
@@ -193,6 +198,8 @@ export class ServiceWorld {
     if (Command.Image?.endsWith(":typo")) return this.#report(node, id, "rejected", "manifest unknown");
     const Storage = Command.Mounts.map((mount) => {
       if (!mayPersistWrites(mount)) return "disposable";
+      const backing = this.backingOf(node, mount.Source);
+      if (backing !== undefined) return backing;
       if (mount.Type !== "bind") return volumeKind(mount.Volume);
       return mount.Source.startsWith("/nfs/") ? "network" : "directory";
     });

@@ -25,7 +25,7 @@ async function runningOnFirstNode(mounts: readonly object[], fields = {}): Promi
 }
 
 /** Simulated nodes can't report that the directory is shared. */
-const forced = { claims: new Map(), responses: [], abandonsData: true };
+const forced = { images: new Map(), mayLackImages: true, responses: [], abandonsData: true };
 
 const moves: Readonly<Record<string, (world: ServiceWorld) => Promise<unknown>>> = {
   "a drain": (world) => world.changeNode(nodeAt(world, 1), { availability: "drain" }),

@@ -1,8 +1,19 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { reservedVolumes } from "../../../src/services/scheduler/volume-placement.ts";
-import { nfs, nodeAt, placementOf } from "./stateful-world.ts";
-import { type Definition, hostPath, on, outcomeOf, owned, type Step, StorageWorld } from "./storage-world.ts";
+import { nfs, nodeAt, placementOf } from "../manager/stateful-world.ts";
+import {
+  accepted,
+  type Definition,
+  external,
+  forced,
+  hostPath,
+  on,
+  owned,
+  type Step,
+  StorageWorld,
+  specOf,
+  testCases,
+} from "./storage-world.ts";
 
 const deploy =
   (db: Definition = {}, key = "db"): Step =>
@@ -15,26 +26,24 @@ const written =
     await deploy({ ...db, ...on(1) })(world);
     world.has(source);
   };
-const forced =
-  (step: Step): Step =>
-  async (world) => {
-    world.abandonsData = true;
-    await step(world);
-    world.abandonsData = false;
-  };
 const remove: Step = (world) => world.remove("app_db");
 const rollBack: Step = (world) => world.rollBack("app_db");
 const mounting = (...Mounts: object[]) => ({ Mounts });
 const newVolume = mounting(owned("new"));
 const switched: Step = forced(written(newVolume, "new"));
 
-const accepted = /^accepted$/;
+/** Deploys `db` with files in the anonymous volume at its image's /data. */
+const anonymous: Step = (world) => {
+  world.fillsAnonymous = true;
+  return deploy({ ...mounting(), ...on(1) })(world);
+};
+const leavesAnonymous = /leave behind volume app_db.anonymous.data on host1/;
+const web = { Image: "web" };
 const leavesData = /leave behind volume data on host1 \(mounted at \/data/;
 const leavesNew = /leave behind volume new on host1/;
 const leavesPath = /leave behind directory \/srv\/data on host1/;
 
-/** The last step of each case is the command under test. */
-const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
+testCases({
   "another volume": [leavesData, written(), deploy(newVolume)],
   "no volume": [leavesData, written(), deploy(mounting())],
   "an anonymous volume": [leavesData, written(), deploy(mounting(owned("")))],
@@ -59,7 +68,7 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
   "replacing an empty volume": [
     accepted,
     deploy(),
-    (world) => world.has("data", { Content: "empty" }),
+    (world) => world.has("data", { IsEmpty: true }),
     deploy(newVolume),
   ],
 
@@ -83,13 +92,6 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     deploy(newVolume, "pg"),
   ],
   "a new name and mount path": [leavesData, written(), deploy(mounting(owned("data", "/mnt")), "pg")],
-  "a new name and node": [/volume data is on host1, which the constraints/, written(), deploy(on(2), "pg")],
-  "another stack on the volume, but another node": [
-    /leave behind volume data on host1/,
-    written(),
-    remove,
-    (world) => world.deploy({ db: on(2) }, { name: "new" }),
-  ],
   "two services at once": [
     /app_db would leave behind volume data .*; app_web would leave behind volume files/,
     (world) =>
@@ -106,14 +108,85 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     (world) => world.has("new"),
     deploy(),
   ],
-  "another image in its place": [accepted, written(), deploy({ Image: "web", ...newVolume }, "web")],
-  "another command of the same image in its place": [
+  "another service in its place": [leavesData, written(), deploy({ ...web, ...newVolume }, "web")],
+  "a new name that only reads the volume": [
+    leavesData,
+    written(),
+    deploy(mounting({ ...owned(), ReadOnly: true }), "pg"),
+  ],
+  "a new name and volume, later on": [leavesData, written(), remove, deploy(newVolume, "pg")],
+  "the next deploy after abandoning a removed service's data": [
     accepted,
     written(),
-    deploy({ Args: ["cron"], ...mounting() }, "cron"),
+    forced(deploy(newVolume, "pg")),
+    deploy(newVolume, "pg"),
   ],
-  "the same image without storage, later on": [accepted, written(), remove, deploy(mounting(), "web")],
-  "a new name and volume, later on": [/at \/data by app_db/, written(), remove, deploy(newVolume, "pg")],
+  "pruning one of two writers": [
+    accepted,
+    (world) => world.has("data").deploy({ db: {}, dump: { ...web, ...mounting(owned("data", "/source")) } }),
+    deploy(),
+  ],
+  "leaving a service out of the file without --prune": [
+    accepted,
+    written(),
+    (world) => world.deploy({ web: { ...web, ...mounting() } }),
+  ],
+  "removing the stack": [accepted, written(), (world) => world.deploy({}, { prune: true })],
+  "scaling down replicas with their own volumes": [
+    accepted,
+    (world) =>
+      world
+        .has("data1")
+        .has("data2")
+        .deploy({ db: { ...mounting(owned("data{{.Task.Slot}}")), Replicas: 2 } }),
+    deploy(mounting(owned("data{{.Task.Slot}}"))),
+  ],
+  "another stack's deploy while data is unmounted": [
+    accepted,
+    written(),
+    remove,
+    (world) => world.create("other", { ...web, ...mounting() }),
+  ],
+
+  "a new image with the same VOLUME": [
+    /^accepted: app_db.1@1$/,
+    anonymous,
+    deploy({ ...mounting(), Image: "postgres:16" }),
+  ],
+  "a new image with another VOLUME": [
+    leavesAnonymous,
+    anonymous,
+    deploy({ ...mounting(), Image: "postgres:18" }),
+  ],
+  "a new image that can't be read": [
+    /image private is on no node/,
+    anonymous,
+    deploy({ ...mounting(), Image: "private" }),
+  ],
+  "a named volume over an anonymous one": [leavesAnonymous, anonymous, deploy()],
+  "a tmpfs over an anonymous volume": [
+    leavesAnonymous,
+    anonymous,
+    deploy(mounting({ Type: "tmpfs", Target: "/data" })),
+  ],
+  "a tmpfs over an empty anonymous volume": [
+    accepted,
+    deploy(mounting()),
+    deploy(mounting({ Type: "tmpfs", Target: "/data" })),
+  ],
+  "mounting an anonymous volume by its name": [
+    /^accepted: app_db.1@1$/,
+    anonymous,
+    deploy(mounting({ ...external, Source: "app_db.anonymous.data" })),
+  ],
+  "a new name for a service with an anonymous volume": [leavesAnonymous, anonymous, deploy(mounting(), "pg")],
+  "a job in place of a service with an anonymous volume": [
+    leavesAnonymous,
+    anonymous,
+    remove,
+    deploy({ ...mounting(), Mode: "replicated-job" }),
+  ],
+
   "a second database": [accepted, written(), (world) => world.deploy({ db: on(1), other: newVolume })],
   "another stack": [
     accepted,
@@ -127,22 +200,15 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     written(mounting(hostPath()), "/srv/data"),
     deploy(mounting(hostPath("/mnt"))),
   ],
-  "a node without the host path": [
-    leavesPath,
-    written(mounting(hostPath()), "/srv/data"),
-    deploy({ ...mounting(hostPath()), ...on(2) }),
-  ],
-  "a node with another copy of the host path": [
-    leavesPath,
-    written(mounting(hostPath()), "/srv/data"),
-    (world) => world.hasCopy("/srv/data"),
-    deploy({ ...mounting(hostPath()), ...on(2) }),
-  ],
-  "a node that shares the host path": [
+  "another spelling of the host path": [
     accepted,
-    written(mounting(hostPath("/nfs/data")), "/nfs/data"),
-    (world) => world.hasCopy("/nfs/data"),
-    deploy({ ...mounting(hostPath("/nfs/data")), ...on(2) }),
+    written(mounting(hostPath()), "/srv/data"),
+    deploy(mounting(hostPath("/srv//data/"))),
+  ],
+  "another path for a log directory": [
+    accepted,
+    written(mounting(hostPath("/var/log/a")), "/var/log/a"),
+    deploy(mounting(hostPath("/var/log/b"))),
   ],
   "another host path after a removal": [
     leavesPath,
@@ -166,10 +232,7 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     written({ Mode: "global" }),
     deploy({ Mode: "global", ...newVolume }),
   ],
-};
-for (const [what, [expected, ...steps]] of Object.entries(cases))
-  test(`${expected === accepted ? "accepts" : "refuses"} ${what}`, async () =>
-    assert.match(await outcomeOf(steps), expected));
+});
 
 test("an automatic rollback returns to the previous volume", async () => {
   const world = await StorageWorld.create();
@@ -180,61 +243,40 @@ test("an automatic rollback returns to the previous volume", async () => {
   assert.equal(world.running[0]?.container.Command.Mounts[0]?.Source, "data");
 });
 
-test("reserves every volume that a replica had or would start with", async () => {
-  for (const [steps, expected] of [
-    [[written()], [["data"], []]],
-    [
-      [written(), remove],
-      [["data"], []],
-    ],
-    [
-      [written(), deploy({}, "pg")],
-      [["data"], []],
-    ],
-    [
-      [written(), switched],
-      [["data", "new"], []],
-    ],
-    [[deploy({ Replicas: 0, ...on(2) })], [[], ["data"]]],
-    [[deploy({ ...mounting({ ...owned(), ReadOnly: true }), ...on(2) })], [[], ["data"]]],
-    [[deploy({ Mode: "global" })], [["data"], ["data"]]],
-  ] as const) {
-    const world = await StorageWorld.create();
-    for (const step of steps) await step(world);
-    assert.deepEqual(
-      world.nodes.map(({ id }) => [...reservedVolumes(world.store, id).keys()].sort()),
-      expected,
-    );
-  }
+test("the first step of a deploy refuses to prune data in a later step", async () => {
+  const world = await StorageWorld.create();
+  await written()(world);
+  const services = ["app_a", "app_b"].map((name) => specOf(name, { ...web, ...mounting() }));
+  const stack = {
+    name: "app",
+    networks: [],
+    services,
+    prune: true,
+    step: { Services: ["app_a"], Pending: ["app_b"] },
+  };
+  await assert.rejects(world.services.deploy(stack, world.survey), leavesData);
 });
 
-test("a renamed service's replicas keep their own copies", async () => {
+test("a directory is forgotten under automatic failover, and found again without it", async () => {
   const world = await StorageWorld.create();
-  await world.create("busy", { Mounts: [], ...on(1) });
-  await deploy({ Replicas: 2 })(world);
-  await world.remove("busy");
-  assert.equal(placementOf(world), "app_db.1@2 app_db.2@1");
-  await deploy({ Replicas: 2 }, "pg")(world);
-  assert.equal(placementOf(world), "app_pg.1@2 app_pg.2@1");
+  await written(mounting(hostPath()), "/srv/data")(world);
+  await deploy({ ...mounting(hostPath()), Failover: "auto" })(world);
+  assert.equal(world.records, "");
+  await deploy(mounting(hostPath()))(world);
+  assert.equal(world.records, "/srv/data@1 current app_db.1");
 });
 
-test("an unpinned replica returns to its host directory, and its node is told if it could not", async () => {
+test("a directory that has left its network file system is expected there until it is abandoned", async () => {
   const world = await StorageWorld.create();
-  const unpinned = deploy({ ...mounting(hostPath()), Failover: "auto" });
-  await unpinned(world);
-  await world.has("/srv/data").create("busy", { Mounts: [], ...on(1) });
-  await remove(world);
-  await unpinned(world);
-  assert.equal(placementOf(world), "app_db.1@1 busy.1@1");
-
-  await world.update("app_db", { Replicas: 0 });
-  await world.changeNode(nodeAt(world, 1), { availability: "pause" });
-  await world.services.update("app_db", { ...world.services.find("app_db").spec, Replicas: 1 }, 2);
-  await world.decide();
-  const movedFrom = () =>
-    world.services.index.tasksOf(world.services.find("app_db").id).at(-1)?.spec.movedFrom;
-  assert.equal(movedFrom(), "host1");
-  await world.services.restart("app_db", { claims: new Map(), responses: [], abandonsData: true });
-  await world.decide();
-  assert.equal(movedFrom(), undefined);
+  await written(mounting(hostPath("/nfs/data")), "/nfs/data")(world);
+  const expectedAfter = async (restart: Step) => {
+    await world.update("app_db", { Replicas: 0 });
+    await restart(world);
+    return world.running[0]?.spec.sharedDirectories;
+  };
+  const scaleUp: Step = () => world.update("app_db", { Replicas: 1 });
+  assert.deepEqual(await expectedAfter(forced(scaleUp)), ["/nfs/data"]);
+  world.has("/nfs/data", { Backing: "directory", IsEmpty: true });
+  assert.deepEqual(await expectedAfter(scaleUp), ["/nfs/data"]);
+  assert.equal(await expectedAfter(forced(scaleUp)), undefined);
 });
