@@ -201,7 +201,7 @@ test("a one-off command fails instead of waiting for a blocked job", async (t) =
   const fixture = await ServiceFixture.create(1);
   await fixture.serve("web", { Replicas: 0 });
   breakDecisions(t, ({ service }) => service.oneOff !== undefined);
-  const run = runOneOff(fixture.host(1).node, "web", { Args: [], Env: [] }, new AbortController().signal);
+  const run = runOneOff(fixture.host(1).node, "web", { Args: [], Env: [] }, {}, new AbortController().signal);
   await assert.rejects(fixture.cluster.during(run), { message: `cannot start the command: ${message}` });
 });
 

@@ -506,8 +506,8 @@ const cases: Readonly<Record<string, readonly [RegExp, ...Step[]]>> = {
     container(),
     deploy(""),
   ],
-  "the project's host directory, on any node": [
-    /^bind /,
+  "the project's host directory that doesn't pin, on any node": [
+    /could start on host2/,
     database,
     container(),
     hostDirectory("server/data"),

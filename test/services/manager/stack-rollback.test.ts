@@ -208,7 +208,13 @@ test("restores policies and pinned images, and prunes only in the last step", as
   const fixture = await ServiceFixture.create(1);
   const { node, policies } = fixture.host(1);
   let digest = "";
-  const services = new HostServices(node, fixture.manager.clock, async () => digest, policies);
+  const services = new HostServices(
+    node,
+    fixture.manager.clock,
+    async () => digest,
+    policies,
+    async () => undefined,
+  );
   const imageOf = async () => (await services.service("web")).Spec.Container.Command.Image;
   const deploy = async (digit: string, images: readonly string[], Policies: readonly object[]) => {
     digest = `sha256:${digit.repeat(64)}`;

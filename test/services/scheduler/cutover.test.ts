@@ -71,7 +71,7 @@ for (const [what, mounts, fields] of [
   ["no mount", [], {}],
   ["a read-only directory", [{ ...directory, ReadOnly: true }], {}],
   ["a disposable volume", [volume("cache", { Volume: { Labels: { "weft.disposable": "true" } } })], {}],
-  ["start-first", [nfs], { Update: { Order: "start-first" } }],
+  ["start-first", [nfs], { Update: { Order: "start-first" }, AllowMultipleWriters: true }],
 ] as const)
   test(`drains a task with ${what} without downtime`, async () => {
     const world = await runningOnFirstNode(mounts, fields);
@@ -83,13 +83,18 @@ for (const [what, mounts, fields] of [
 
 for (const [what, mounts, fields, failsOver] of [
   ["a network volume", [nfs], {}, false],
-  ["a network volume and start-first", [nfs], { Update: { Order: "start-first" } }, false],
+  [
+    "a network volume and start-first",
+    [nfs],
+    { Update: { Order: "start-first" }, AllowMultipleWriters: true },
+    false,
+  ],
   ["a network volume and auto failover", [nfs], { Failover: "auto" }, true],
   ["a network volume and two replicas", [nfs], { Replicas: 2 }, true],
   ["a read-only network volume", [{ ...nfs, ReadOnly: true }], {}, true],
   ["a directory", [directory], {}, false],
   ["a directory and auto failover", [directory], { Failover: "auto" }, true],
-  ["a directory and two replicas", [directory], { Replicas: 2 }, true],
+  ["a directory and two replicas", [directory], { Replicas: 2 }, false],
   ["a directory on NFS", [{ ...directory, Source: "/nfs/data" }], {}, false],
   ["a directory and manual failover", [directory], { Failover: "manual" }, false],
   ["no mount and manual failover", [], { Failover: "manual" }, false],

@@ -78,7 +78,13 @@ const cases: readonly (readonly [
   ["a volume", mounting("volume", "data"), "stop-first", /writable storage/],
   ["an anonymous volume", mounting("volume", ""), "stop-first", /writable storage/],
   ["a host directory", mounting("bind", "/srv"), "stop-first", /writable storage/],
-  ["an image's VOLUME", published, "stop-first", /writable storage/, { HasImageVolume: true }],
+  [
+    "an image's VOLUME",
+    published,
+    "stop-first",
+    /writable storage/,
+    { Anonymous: [{ Target: "/data", HasFiles: false }] },
+  ],
   ["a host port", { Ports: [{ Published: 80, Target: 80, Mode: "host" }] }, "stop-first", /host port/],
   ["host networking", { ...proxied, Container: { NetworkMode: "host" } }, "stop-first", /host port/],
   [
