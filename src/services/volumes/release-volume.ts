@@ -101,7 +101,7 @@ function onlyOtherCopy(
     return node !== undefined && replicas.every(({ service }) => mayRunOn(service, node));
   };
   const conflict = (message: string) => new WeftError("VOLUME_CONFLICT", message);
-  const hostnames = (copies: readonly FoundCopy[]) =>
+  const hostnames = (copies: readonly Pick<Holder, "hostname">[]) =>
     copies
       .map(({ hostname }) => hostname)
       .sort()
@@ -115,7 +115,10 @@ function onlyOtherCopy(
     );
   if (choices[0] !== undefined) return choices[0];
 
-  const earlier = others.filter((copy) => !usable.includes(copy));
+  const unchecked = storage
+    .copiesOf(name)
+    .filter(({ state, node }) => state === "released" && isSilent(survey, node.id));
+  const earlier = [...others.filter((copy) => !usable.includes(copy)), ...unchecked.map(({ node }) => node)];
   if (earlier.length > 0)
     throw conflict(
       `volume ${name} has an earlier copy on ${hostnames(earlier)}. Choose the copy to use with --to NODE. To start empty, first run weft volume create ${name} on a node that has no copy`,
