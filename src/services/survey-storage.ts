@@ -39,7 +39,9 @@ export function surveyFor(node: ClusterNode, specs: readonly ServiceSpec[], stac
     users.some((user) => names.has(user.service) || (stack !== undefined && user.stack === stack)),
   );
   const sources = [...tied, ...tied.flatMap(({ source }) => storage.overlapping(source)), ...used];
-  // A service that is deployed as it is, and has no storage, needs no answer from anyone.
+  // A service that keeps its image, and has no storage, needs no answer from anyone.
+  const hasNewImage = ({ id, spec }: Service) =>
+    serviceTable.get(store, id)?.spec.Container.Command.Image !== spec.Container.Command.Image;
   const hasStorage = ({ spec }: Service) =>
     tied.some(({ service }) => service.spec === spec) || storage.usedBy(spec.Name).length > 0;
   const startsFirst = ({ spec }: Service) =>
@@ -47,7 +49,8 @@ export function surveyFor(node: ClusterNode, specs: readonly ServiceSpec[], stac
   return {
     sources: sources.map(({ source }) => source),
     images: services
-      .filter((service) => names.has(service.spec.Name) && (hasStorage(service) || startsFirst(service)))
+      .filter((service) => names.has(service.spec.Name))
+      .filter((service) => hasNewImage(service) || hasStorage(service) || startsFirst(service))
       .flatMap(({ spec }) => spec.Container.Command.Image ?? []),
   };
 }
