@@ -233,7 +233,13 @@ test("a dry run lists the open connections that a new policy would block", async
 test("enforces a stack's policies before the stack's first task starts", async () => {
   const { fixture, during, closedOn } = await policyFixture();
   const { node, policies } = fixture.host(1);
-  const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
+  const services = new HostServices(
+    node,
+    fixture.manager.clock,
+    async () => "",
+    policies,
+    async () => undefined,
+  );
   const service = (Name: string, role: string) => ({
     Name,
     Container: { Labels: { role }, Command: { Args: ["serve"] }, Networks: [{ Network: "shop_back" }] },

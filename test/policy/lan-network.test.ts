@@ -20,7 +20,13 @@ test("explains that policies are unsupported on a network with the lan driver op
   const { node, policies, controller } = fixture.host(1);
   await during(node.networks.create({ ...front, name: "ha", options: { lan: "" } }));
   await fixture.pass(1);
-  const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
+  const services = new HostServices(
+    node,
+    fixture.manager.clock,
+    async () => "",
+    policies,
+    async () => undefined,
+  );
   const deploy = (network: string, more: Partial<StackSpecInput> = {}) =>
     during(
       services.deployStack(

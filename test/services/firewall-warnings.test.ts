@@ -21,7 +21,13 @@ async function cluster() {
   const fixture = await ServiceFixture.create(3);
   for (const number of [2, 3]) fixture.host(number).facts.firewalls = [closedFirewall("ufw")];
   const { node, policies } = fixture.host(1);
-  const services = new HostServices(node, fixture.manager.clock, async () => "", policies);
+  const services = new HostServices(
+    node,
+    fixture.manager.clock,
+    async () => "",
+    policies,
+    async () => undefined,
+  );
   const warned = async (change: Promise<{ Warnings: string[] }>) =>
     portsIn((await fixture.cluster.during(change)).Warnings);
   return { fixture, services, warned };

@@ -29,6 +29,7 @@ async function twoHosts() {
       fixture.manager.clock,
       async () => digest,
       fixture.host(number).policies,
+      async () => undefined,
     );
   return {
     fixture,
@@ -275,6 +276,7 @@ test("resolves image digests with the service's stored credentials unless new on
       return digest;
     },
     fixture.host(1).policies,
+    async () => undefined,
   );
   const spec = (tag: number) =>
     ServiceSpec.parse({ Name: "app_web", Container: { Command: { Image: `example.org/web:${tag}` } } });
@@ -334,7 +336,7 @@ test("warns about an unchanged service only if its image could not be checked", 
   const fixture = await ServiceFixture.create(1);
   const { node, policies } = fixture.host(1);
   const offline = () => Promise.reject(new Error("offline"));
-  const services = new HostServices(node, fixture.manager.clock, offline, policies);
+  const services = new HostServices(node, fixture.manager.clock, offline, policies, async () => undefined);
   const Container = { Command: { Image: "example.org/web" }, LogConfig: { Driver: "syslog" } };
   const stack = StackSpec.parse({ Services: [{ Name: "app_web", Container }] });
   const warnings = async () =>

@@ -8,7 +8,10 @@ async function start(Constraints: string[] = []) {
   const fixture = await ServiceFixture.create(1);
   await fixture.serve("web", { Replicas: 0, Constraints });
   const { signal } = new AbortController();
-  const ready = fixture.cluster.during(runOneOff(fixture.host(1).node, "web", { Args: [], Env: [] }, signal));
+  const images = { readImage: async () => undefined, loginOf: () => undefined };
+  const ready = fixture.cluster.during(
+    runOneOff(fixture.host(1).node, "web", { Args: [], Env: [] }, images, signal),
+  );
   return { fixture, ready, serviceCount: () => Services.of(fixture.manager).all().length };
 }
 

@@ -10,7 +10,13 @@ test("lists tasks as unknown while their node is silent or the manager has no qu
   const fixture = await ServiceFixture.create(3, 3);
   await fixture.serve("web", { Replicas: 3 });
   const { node, policies } = fixture.host(1);
-  const api = new HostServices(node, node.manager.clock, async () => "", policies);
+  const api = new HostServices(
+    node,
+    node.manager.clock,
+    async () => "",
+    policies,
+    async () => undefined,
+  );
   const replicas = async () => replicasText(await api.service("web"));
   const reasons = async () => (await api.clusterTasks({ state: ["unknown"] })).map(({ Message }) => Message);
   const metric = () =>
@@ -50,7 +56,13 @@ test("doesn't list a completed task as one that should be running", async () => 
   await fixture.cluster.during(Services.of(fixture.manager).report(fixture.idOf(1), report));
   await fixture.pass(1);
   const { node, policies } = fixture.host(1);
-  const api = new HostServices(node, node.manager.clock, async () => "", policies);
+  const api = new HostServices(
+    node,
+    node.manager.clock,
+    async () => "",
+    policies,
+    async () => undefined,
+  );
   const [task] = await api.clusterTasks({ "desired-state": ["shutdown"] });
   assert.deepEqual([task?.State, task?.DesiredState], ["complete", "shutdown"]);
 });

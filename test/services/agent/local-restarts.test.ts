@@ -279,7 +279,7 @@ test("a partitioned node's task is not replaced, and gets no traffic once its vo
   await fixture.pass(30);
   assert.deepEqual(fixture.tasks(), [[], [], [task]]);
 
-  await fixture.cluster.during(releaseVolume(fixture.host(1).node, "data", {}));
+  await fixture.cluster.during(releaseVolume(fixture.host(1).node, "data", { force: true }));
   await fixture.pass(10);
   fixture.cluster.heal();
   fixture.cluster.block(host); // only gossip gets through

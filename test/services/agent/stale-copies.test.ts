@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { nodeTable } from "../../../src/cluster/index.ts";
-import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
 import { Services } from "../../../src/services/index.ts";
 import { taskTable } from "../../../src/services/model/records.ts";
-import { rebind } from "../../../src/services/model/storage.ts";
+import { changeStorage } from "../../../src/services/storage/record.ts";
+import { releaseVolume } from "../../../src/services/volumes/release-volume.ts";
 import { moveFixture } from "../volumes/move-fixture.ts";
 
 for (const how of ["move", "second move", "release"] as const)
@@ -25,10 +25,15 @@ for (const how of ["move", "second move", "release"] as const)
       await whileStopped(() => releaseTo("host3"));
     }
 
-    // This is what restoring an older backup does to the binding.
-    const [current, original] = [fixture.idOf(3), nodeTable.get(store, fixture.idOf(2))];
+    // This is what restoring an older backup does to the records.
+    const [current, original] = [3, 2].map((number) => nodeTable.get(store, fixture.idOf(number)));
+    assert.ok(current && original);
     await whileStopped(() =>
-      during(store.transact((transaction) => rebind(transaction, "data", current, original, 0))),
+      during(
+        store.transact((transaction) =>
+          changeStorage(transaction, (storage) => storage.transfer("data", current, original, 0)),
+        ),
+      ),
     );
     assert.deepEqual(fixture.counts(), [0, 0, 0]);
     assert.match(

@@ -1,18 +1,10 @@
 import assert from "node:assert/strict";
-import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { fabricTable, settingsKey } from "../../../src/cluster/index.ts";
 import { isOnNetworkFileSystem, programOf, WriterGuard } from "../../../src/containers/index.ts";
 import { newId, stackLabel, systemRandom, taskLabel } from "../../../src/core/index.ts";
 import type { StoredVolume, TaskExecutor } from "../../../src/services/agent/executor.ts";
-import {
-  nodeVolumes,
-  prepareMounts,
-  prepareStorage,
-  startExclusively,
-} from "../../../src/services/agent/task-storage.ts";
+import { prepareMounts, prepareStorage, startExclusively } from "../../../src/services/agent/task-storage.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { nfs, specWith, volume } from "../manager/stateful-world.ts";
 import { AgentFixture, taskRecord } from "./agent-fixture.ts";
@@ -67,25 +59,6 @@ test("classifies each mount as a host directory, local volume, network volume or
   await assert.rejects(
     prepareMounts(taskWith(bind("/not/there")), executorWith(), "n"),
     /path does not exist: .not.there/,
-  );
-});
-
-test("lists same-named volumes in Docker and the built-in runtime separately", async (t) => {
-  const root = mkdtempSync(join(tmpdir(), "weft-volumes-"));
-  t.after(() => rmSync(root, { recursive: true }));
-  mkdirSync(join(root, "empty"));
-  const runtime = { ...executorWith({ Mountpoint: root }, { Name: "other" }), has: () => false };
-  const engine = { ...executorWith({ Engine: "docker", Mountpoint: join(root, "empty") }), isAdded: true };
-  assert.deepEqual(
-    (await nodeVolumes({ runtime, engine }, ["data"])).map(({ Engine, RunsImages, IsEmpty }) => [
-      Engine,
-      RunsImages,
-      IsEmpty,
-    ]),
-    [
-      ["docker", true, true],
-      ["weft", false, false],
-    ],
   );
 });
 

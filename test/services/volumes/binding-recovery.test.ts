@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { createBackup, tablesWith } from "../../../src/cluster/index.ts";
-import { boundVolumes, HostServices, Services } from "../../../src/services/index.ts";
-import { volumeBindingTable } from "../../../src/services/model/storage.ts";
-import { reservedVolumes } from "../../../src/services/scheduler/volume-placement.ts";
+import { boundVolumes, Services } from "../../../src/services/index.ts";
+import { storageTable } from "../../../src/services/storage/record.ts";
+import { reservedVolumes } from "../../../src/services/storage/reserved.ts";
 import { reportBindings } from "../../../src/services/volumes/binding-recovery.ts";
 import { specWith, volume } from "../manager/stateful-world.ts";
 import { moveFixture } from "./move-fixture.ts";
@@ -15,13 +15,8 @@ async function withBackup(t: TestContext) {
   const backUp = async () =>
     Buffer.concat(await createBackup(fixture.manager.store, tablesWith(fixture.cluster.features)));
   const first = await backUp();
-  const { node, policies } = fixture.host(1);
-  const services = new HostServices(
-    node,
-    fixture.manager.clock,
-    () => Promise.reject(new Error("offline")),
-    policies,
-  );
+  const { node } = fixture.host(1);
+  const services = hosts.services();
   const run = async (work: Promise<unknown>) => {
     await during(work);
     await fixture.pass(20);
@@ -122,28 +117,30 @@ test("the volumes of a service that is newer than the backup are never prunable"
 
 test("a node cannot take over a binding, bind a volume to another node, or report outside a restore", async (t) => {
   const { fixture, services, run, during, backUp } = await withBackup(t);
-  const [binding = assert.fail()] = volumeBindingTable.list(fixture.manager.store);
+  const [record = assert.fail()] = storageTable.list(fixture.manager.store);
   const own = { id: fixture.idOf(3), hostname: "host3" };
-  const Bindings = [
-    { ...binding, node: { ...own, hostname: "host1" }, changed: Number.MAX_SAFE_INTEGER },
-    { ...binding, service: "other" },
+  const Records = [
+    { ...record, node: { ...own, hostname: "host1" }, changed: Number.MAX_SAFE_INTEGER },
+    { ...record, source: "other" },
   ];
   const report = async () => {
     const Restored = fixture.host(1).node.records.fabric?.restored ?? 0;
     await during(
       Promise.resolve(
-        reportBindings.run({ manager: fixture.manager, node: own.id }, { Restored, Bindings, Data: [] }, ""),
+        reportBindings.run({ manager: fixture.manager, node: own.id }, { Restored, Records }, ""),
       ),
     );
-    return volumeBindingTable
+    return storageTable
       .list(fixture.manager.store)
-      .map(({ node, supersededBy }) => [node, supersededBy]);
+      .map(({ source, node, state }) => `${source} ${node.hostname} ${state}`)
+      .sort();
   };
-  assert.deepEqual(await report(), [[binding.node, undefined]]);
+  assert.deepEqual(await report(), ["data host2 current"]);
 
   await fixture.host(3).stop();
   await during(fixture.host(1).node.restore(await backUp(), {}));
-  assert.deepEqual(await report(), [[binding.node, own]]);
+  assert.deepEqual(await report(), ["data host2 disputed", "data host3 disputed"]);
+  await fixture.pass(20);
   await run(services.releaseVolume("data", { node: "host3", to: "host2" }));
   await run(services.restartService("db"));
   assert.deepEqual(fixture.counts(), [0, 1, 0]);

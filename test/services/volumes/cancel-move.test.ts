@@ -1,7 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { type TestContext, test } from "node:test";
-import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
 import { MemoryExecutor } from "../../cluster/simulation/memory-executor.ts";
 import { moveFixture } from "./move-fixture.ts";
 
@@ -67,7 +66,7 @@ test("copies nothing if the move is canceled while a task is stopping", async (t
 });
 
 test("ends the retries for a dead target, whose copy is never used", async (t) => {
-  const { fixture, hooks, start, cancel, api, restart, during } = await setUp(t);
+  const { fixture, hooks, start, cancel, api, restart, release } = await setUp(t);
   hooks.set("published", () => fixture.host(3).kill());
   await start();
   await fixture.pass(30);
@@ -75,7 +74,7 @@ test("ends the retries for a dead target, whose copy is never used", async (t) =
   await cancel();
   assert.equal(fixture.counts()[1], 1);
   await restart(3);
-  await assert.rejects(during(releaseVolume(fixture.host(1).node, "data", {})), /earlier copy on host3/);
+  await assert.rejects(release(), /earlier copy on host3/);
   assert.deepEqual(fixture.counts(), [0, 1, 0]);
 });
 

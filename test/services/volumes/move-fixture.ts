@@ -4,7 +4,7 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import type { TestContext } from "node:test";
 import type { Bytes, VolumeMoveProgress } from "../../../src/api/index.ts";
-import { HostVolumeData, LocalVolumes, Services } from "../../../src/services/index.ts";
+import { HostServices, HostVolumeData, LocalVolumes } from "../../../src/services/index.ts";
 import type { LocalVolumesInit } from "../../../src/services/volumes/local-volumes.ts";
 import { callOn, type TransferRequest } from "../../../src/services/volumes/protocol.ts";
 import { ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
@@ -76,19 +76,24 @@ export async function moveFixture(t: TestContext, { managers = 1 } = {}) {
 
   const during = <T>(work: Promise<T>) => fixture.cluster.during(work);
   const api = (number = 1) => new HostVolumeData(fixture.host(number).node);
+  /** The manager's API, without a registry. */
+  const services = () => {
+    const { node, policies } = fixture.host(1);
+    const offline = () => Promise.reject(new Error("offline"));
+    return new HostServices(node, fixture.manager.clock, offline, policies, async () => undefined);
+  };
   const write = (number: number, name: string, text: string) => {
     create(number, name);
     writeFileSync(join(dirOf(number, name), "file"), text);
   };
   const deploy = async (name: string, volumes: readonly string[], fields = {}) => {
-    const claims = new Map([["data", [{ node: fixture.idOf(2), content: "data" as const }]]]);
     const spec = specWith(
       name,
       volumes.map((one) => volume(one)),
       fields,
       [name],
     );
-    await during(Services.of(fixture.manager).create(spec, [], { claims, responses: [] }));
+    await during(services().createService(spec));
     await fixture.pass(2);
   };
   const start = (to = "host3", name = "data") => during(api().moveVolume(name, to, signal));
@@ -97,6 +102,8 @@ export async function moveFixture(t: TestContext, { managers = 1 } = {}) {
     return assert.fail();
   };
   for (const number of [1, 2, 3]) serve(number);
+  for (const { containers } of fixture.cluster.hosts)
+    containers.images.set("db:1", { Entrypoint: [], Cmd: [], Volumes: [] });
   write(2, "data", "rows");
   await deploy("db", ["data"]);
   return {
@@ -106,6 +113,7 @@ export async function moveFixture(t: TestContext, { managers = 1 } = {}) {
     sizes,
     during,
     api,
+    services,
     write,
     deploy,
     start,
@@ -128,6 +136,16 @@ export async function moveFixture(t: TestContext, { managers = 1 } = {}) {
       const outcome = await during(finish(await start(to, name)));
       await fixture.pass(3);
       return outcome;
+    },
+    /** Tries to release the volume `data` while `db` is scaled to 0. */
+    async release() {
+      const scale = async (Replicas: number) => {
+        const { Spec, Version } = await services().service("db");
+        await during(services().updateService("db", { ...Spec, Replicas }, Version));
+        await fixture.pass(5);
+      };
+      await scale(0);
+      return during(services().releaseVolume("data", {})).finally(() => scale(1));
     },
     async restart(number: number) {
       await during(fixture.host(number).start());

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
 import { serviceTable } from "../../../src/services/index.ts";
+import { releaseVolume } from "../../../src/services/volumes/release-volume.ts";
 import { MemoryExecutor } from "../../cluster/simulation/memory-executor.ts";
 import { moveFixture, signal, steps } from "./move-fixture.ts";
 
@@ -22,6 +22,26 @@ test("moves tied volumes together without changing specs or rerunning completed 
   assert.deepEqual(serviceTable.list(fixture.manager.store), services);
   const tasks = fixture.tasks();
   assert.deepEqual([(await move()).From, fixture.tasks()], ["host3", tasks]);
+});
+
+test("moves the volume at an image's VOLUME, and its replica follows", async (t) => {
+  const { fixture, services, during, write, read, deploy, move } = await moveFixture(t);
+  await during(services().removeService("db"));
+  for (const { containers } of fixture.cluster.hosts)
+    containers.images.set("db:1", { Entrypoint: [], Cmd: [], Volumes: ["/data"] });
+  const name = "cache.anonymous.data";
+  write(2, name, "keys");
+  await deploy("cache", [], { Constraints: ["node.hostname==host2"] });
+  const { Spec, Version } = await services().service("cache");
+  await during(services().updateService("cache", { ...Spec, Constraints: [] }, Version));
+  await fixture.pass(10);
+
+  const { State, Services } = await move("host3", name);
+  assert.deepEqual(
+    [State, Services, fixture.counts(), read(3, name)],
+    ["done", ["cache"], [0, 0, 1], "keys"],
+  );
+  assert.deepEqual((await services().service("cache")).BoundNodes, { [fixture.idOf(3)]: [name] });
 });
 
 test("moves back only after the old copy is removed", async (t) => {
@@ -93,14 +113,14 @@ test("keeps the volume on the source if a container starts using it during the c
 });
 
 test("gives up on a lost target, whose stale copy is neither used nor overwritten", async (t) => {
-  const { fixture, hooks, start, restart, move, write, read, during, api } = await moveFixture(t);
+  const { fixture, hooks, start, restart, move, write, read, release, during, api } = await moveFixture(t);
   hooks.set("published", () => fixture.host(3).kill());
   await start();
   await fixture.pass(330);
   assert.deepEqual(fixture.counts(), [0, 1, 0]);
   write(2, "data", "more rows");
   await restart(3);
-  await assert.rejects(during(releaseVolume(fixture.host(1).node, "data", {})), /earlier copy on host3/);
+  await assert.rejects(release(), /earlier copy on host3/);
   await assert.rejects(move(), /weft volume rm --node host3 data/);
   await during(api().removeNodeVolume("data", { Node: "host3" }, signal));
   await move();

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { tmpdir } from "node:os";
 import { test } from "node:test";
 import { listVolumes } from "../../../src/services/cluster-volumes.ts";
 import { Services } from "../../../src/services/index.ts";
@@ -59,7 +58,7 @@ test("rejects a volume whose service is also pinned by a host directory, until i
   const { fixture, move, during } = await moveFixture(t);
   const services = Services.of(fixture.manager);
   const update = async (fields: object) => {
-    const mounts = [volume(), { Type: "bind", Source: tmpdir(), Target: "/files" }];
+    const mounts = [volume(), { Type: "bind", Source: "/usr", Target: "/files" }];
     await during(services.update("db", specWith("db", mounts, fields), services.find("db").version));
     await fixture.pass(10);
   };
