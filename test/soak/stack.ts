@@ -38,6 +38,7 @@ export function soakStack(
     command,
     environment: { TASK: "{{.Task.Name}}", RELEASE },
     volumes: [`/var/lib/${recordsDir}:/records`],
+    "x-weft-failover": "auto", // each node has its own log, which must not pin the tasks
     deploy: deploy(replicas),
   });
   return {

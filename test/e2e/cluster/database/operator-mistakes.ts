@@ -36,7 +36,7 @@ export async function refusesMistakes({
   const isVolume = !source.startsWith("/");
   const db = { image, volumes: [`${isVolume ? "data" : source}:${dataPath}`] };
   const data = { data: { name: "app_data" } };
-  const secondCopy = /task app_db\.1\.\w+ (is writing|writes) to \S+ with the same image and command/;
+  const secondCopy = /task app_db\.1\.\w+ (is writing|writes) to \S+ with the same command/;
 
   for (const command of ["", " postgres"])
     await assert.rejects(weft(`service run app_db${command}`), secondCopy);
@@ -44,7 +44,7 @@ export async function refusesMistakes({
   await assert.rejects(weft("service scale app_db=2"), /several replicas would write/);
   await assert.rejects(weft("service update --update-order start-first app_db"), /with start-first/);
   await assert.rejects(deploy("app", { db: { ...db, scale: 2 } }, data), /several replicas would write/);
-  await assert.rejects(deploy("app", { db, twin: db }, data), /same image and command/);
+  await assert.rejects(deploy("app", { db, twin: db }, data), /same command/);
   await assert.rejects(deploy("app", { renamed: db }, data), /deploy with --prune/);
   await assert.rejects(deploy("other", { db }, data), secondCopy);
   for (const flags of ["--dry-run ", ""])

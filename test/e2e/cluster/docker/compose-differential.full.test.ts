@@ -124,6 +124,7 @@ docker load -i /var/lib/${name}.docker`,
       const cache = {
         image: "redis",
         command: `redis-server --bind cache --protected-mode no --databases ${databases}`,
+        tmpfs: ["/data"], // start-first is refused for the image's VOLUME
         deploy: { update_config: { order: "start-first" } },
       };
       const file = JSON.stringify({ services: { cache, client: running("sleep 1d", { image: "redis" }) } });

@@ -45,7 +45,7 @@ clusterTests()(
     );
 
     const down = `Run docker compose -p shop down on ${worker.name}, which keeps its volumes`;
-    const placed = `on ${worker.name}, pinned by volume shop_data \\(existing\\)`;
+    const placed = `on ${worker.name}, pinned by volume shop_data \\(existing\\)\\. If the files are disposable, .*`;
     const plan = await deploy("--dry-run");
     const errors = plan.slice(plan.indexOf("weft: "));
     assert.match(plan, new RegExp(`^service shop_db would be created ${placed}$`, "m"));

@@ -71,7 +71,7 @@ async function checkCluster({ nodes: [manager, worker] }: ClusterFixture, user: 
   assert.doesNotMatch(await worker.ok("volume", "prune", "--all", "--force"), /archive/);
   assert.match(await manager.fails("service", "update", "--mount-rm", "/data", "app_db"), /leave behind/);
 
-  // The replicas of app_web share a directory, so their replacements need the managers' approval.
+  // The replicas of app_web share a directory, which a restart must not mistake for a second copy.
   for (const service of ["app_web", "app_db"]) await user.ok(manager, `service restart -q ${service}`);
   const [db = assert.fail()] = await settled(manager, "app_db");
   assert.equal(
