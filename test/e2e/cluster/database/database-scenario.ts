@@ -8,7 +8,7 @@ import { postgresImage } from "../../../support/peers/debian-images.ts";
 import { until } from "../../until.ts";
 import { shell } from "../engines.ts";
 import { withExample } from "../example-stacks.ts";
-import type { ClusterFixture, TestNode } from "../test-cluster.ts";
+import type { ClusterFixture, LabNetns, TestNode } from "../test-cluster.ts";
 import { runningTasks, settled } from "../test-services.ts";
 import { refusesMistakes } from "./operator-mistakes.ts";
 
@@ -16,34 +16,48 @@ import { refusesMistakes } from "./operator-mistakes.ts";
 export class DatabaseClient {
   readonly committed: string[] = [];
   readonly errors = new Set<string>();
-  readonly #fixture: ClusterFixture;
-  readonly #entry: TestNode;
+  failed = 0;
+  protected readonly outside: LabNetns;
+  protected readonly host: string;
+  protected readonly port: number;
   #isStopped = false;
   #writing = Promise.resolve();
 
-  constructor(fixture: ClusterFixture, entry = fixture.nodes[0]) {
-    this.#entry = entry;
-    this.#fixture = fixture;
+  constructor(fixture: ClusterFixture, entry = fixture.nodes[0], port = 5432) {
+    this.outside = fixture.outside;
+    this.host = entry.ipv4;
+    this.port = port;
   }
 
   sql(statement: string): Promise<string> {
-    return this.#fixture.outside.exec(
+    return this.outside.exec(
       "timeout",
       "5",
       "psql",
       "-XAtq",
-      `postgresql://postgres:secret@${this.#entry.ipv4}/postgres`,
+      `postgresql://postgres:secret@${this.host}:${this.port}/postgres`,
       "-c",
       statement,
     );
   }
 
+  protected insert(row: number): Promise<unknown> {
+    return this.sql(`insert into commits values (${row})`);
+  }
+
+  async rows(): Promise<readonly string[]> {
+    return (await this.sql("select * from commits")).split("\n");
+  }
+
   start(): void {
     const write = async () => {
       for (let row = 0; row < 1_000_000 && !this.#isStopped; row++) {
-        await this.sql(`insert into commits values (${row})`).then(
+        await this.insert(row).then(
           () => this.committed.push(String(row)),
-          (error: unknown) => this.errors.add(String(error)),
+          (error: unknown) => {
+            this.failed++;
+            this.errors.add(String(error));
+          },
         );
         await delay(200); // rate limit
       }
@@ -65,7 +79,7 @@ export class DatabaseClient {
       () => [...this.errors].at(-1) ?? "",
     );
     const expected = [...this.committed];
-    const rows = new Set((await this.sql("select * from commits")).split("\n"));
+    const rows = new Set(await this.rows());
     assert.deepEqual(
       expected.filter((row) => !rows.has(row)),
       [],
@@ -187,6 +201,7 @@ export function runDatabaseScenario(
 
       for (const other of nodes) if (other !== task.node) await lab.ok("cut", task.node.name, other.name);
       await untilWaiting(task.node, "down");
+      if (!sharedDirectory) await assert.rejects(weft(["volume", "release", source]), /may still be writing/);
       await lab.ok("heal");
       assert.equal((await current()).id, task.id);
       await client.verify("a partition");

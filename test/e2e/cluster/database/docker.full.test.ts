@@ -1,6 +1,7 @@
 import { addDocker, shell, startDocker } from "../engines.ts";
 import { clusterTests } from "../test-cluster.ts";
 import { runDatabaseScenario } from "./database-scenario.ts";
+import { runDefaultSettings } from "./default-settings.ts";
 import { runManagerOutage } from "./manager-outage.ts";
 import { runTornCopies } from "./torn-copies.ts";
 
@@ -18,3 +19,5 @@ test("PostgreSQL loses no commits with Docker", async (fixture) => {
 test("PostgreSQL restarts without a manager with Docker", runManagerOutage);
 
 test("PostgreSQL's imports and exports are all or nothing with Docker", runTornCopies);
+
+test("default settings neither lose nor split data with Docker", runDefaultSettings);
