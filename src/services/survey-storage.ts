@@ -10,7 +10,7 @@ import type { SurveyRequest } from "./model/protocol.ts";
 import { serviceTable } from "./model/records.ts";
 import type { ReadImage } from "./pin-image.ts";
 import { groupNeeds } from "./storage/groups.ts";
-import { distinctSlots, type Service, storageUses } from "./storage/mounts.ts";
+import { declaredSlotVolumes, distinctSlots, type Service, slotsOf, storageUses } from "./storage/mounts.ts";
 import { readStorage } from "./storage/record.ts";
 import { applyRules } from "./storage/rules.ts";
 import { imageIn, type Survey } from "./storage/survey.ts";
@@ -39,15 +39,23 @@ export function surveyFor(node: ClusterNode, specs: readonly ServiceSpec[], stac
     users.some((user) => names.has(user.service) || (stack !== undefined && user.stack === stack)),
   );
   const sources = [...tied, ...tied.flatMap(({ source }) => storage.overlapping(source)), ...used];
-  // A service that is deployed as it is, and has no storage, needs no answer from anyone.
+  // A service that keeps its image, and has no storage, needs no answer from anyone.
+  const hasNewImage = ({ id, spec }: Service) =>
+    serviceTable.get(store, id)?.spec.Container.Command.Image !== spec.Container.Command.Image;
   const hasStorage = ({ spec }: Service) =>
     tied.some(({ service }) => service.spec === spec) || storage.usedBy(spec.Name).length > 0;
   const startsFirst = ({ spec }: Service) =>
     [spec.Update.Order, spec.Rollback?.Order].includes("start-first");
   return {
-    sources: sources.map(({ source }) => source),
+    sources: [
+      ...sources.map(({ source }) => source),
+      ...services
+        .filter(({ spec }) => isRequested(spec.Name))
+        .flatMap((service) => slotsOf(service).flatMap((slot) => declaredSlotVolumes(service, slot))),
+    ],
     images: services
-      .filter((service) => names.has(service.spec.Name) && (hasStorage(service) || startsFirst(service)))
+      .filter((service) => names.has(service.spec.Name))
+      .filter((service) => hasNewImage(service) || hasStorage(service) || startsFirst(service))
       .flatMap(({ spec }) => spec.Container.Command.Image ?? []),
   };
 }
