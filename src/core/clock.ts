@@ -59,6 +59,9 @@ export async function waitUntil(
   return true;
 }
 
+/** Node's maximum timer delay. Longer timers fire immediately. */
+export const maxTimerMs = 2 ** 31 - 1;
+
 /** Resolves with the result of `work`, or with undefined after `ms`. Does not cancel `work`. */
 export function within<T>(clock: Pick<Clock, "sleep">, ms: number, work: Promise<T>): Promise<T | undefined> {
   const done = new AbortController();

@@ -1,4 +1,4 @@
-import { type Clock, type Id, systemCodeOf, unlessAborted, within } from "../../core/index.ts";
+import { type Clock, type Id, maxTimerMs, systemCodeOf, unlessAborted, within } from "../../core/index.ts";
 import { type ProcessIdentity, processState } from "./process-identity.ts";
 import { isFatalSignal, nonFatal } from "./signal-effect.ts";
 import { parseSignal } from "./signals.ts";
@@ -52,9 +52,6 @@ interface OciContainerInit {
 }
 
 const SIGKILL = parseSignal("KILL");
-
-/** Node's maximum timer delay. Longer timers fire immediately. */
-const maxTimerMs = 2 ** 31 - 1;
 
 /** A container managed by the OCI runtime. */
 export class OciContainer implements Container {

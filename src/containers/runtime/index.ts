@@ -25,6 +25,7 @@ export { checkContainer } from "./oci-config.ts";
 export { identityOf, type ProcessIdentity, processState } from "./process-identity.ts";
 export { removeTree } from "./remove-tree.ts";
 export { runCheck } from "./run-check.ts";
+export { handlesSignal, isFatalSignal } from "./signal-effect.ts";
 export { parseSignal } from "./signals.ts";
 export { loggedMessage } from "./start-error.ts";
 export { readUntrustedFile } from "./untrusted-file.ts";

@@ -290,7 +290,7 @@ export class Launcher {
       process,
       exited,
       start: hasStarted ? undefined : begin,
-      recordStop: (signal) => this.#recordStop(id, signal),
+      recordStop: (signal) => this.recordStop(id, signal),
       clock: this.#clock,
     });
   }
@@ -351,7 +351,8 @@ export class Launcher {
     return join(this.#run, `${id}.stop`);
   }
 
-  #recordStop(id: Id, signal: number): boolean {
+  /** Records a stop signal. Returns false if it was already sent during this run. @internal */
+  recordStop(id: Id, signal: number): boolean {
     if (readOrEmpty(this.#stopFile(id)) === String(signal)) return false;
     writeFileSync(this.#stopFile(id), String(signal));
     return true;

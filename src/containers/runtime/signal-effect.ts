@@ -1,4 +1,4 @@
-import { readdirSync } from "node:fs";
+import { readdirSync, readlinkSync } from "node:fs";
 import os from "node:os";
 import { readOrEmpty, systemClock, tryRead } from "../../core/index.ts";
 
@@ -30,8 +30,7 @@ export type SignalEffect = "ends" | "reaches" | "blocked";
  */
 export function signalEffect(snapshot: ProcessSnapshot, signal: number): SignalEffect {
   if (nonFatal.has(signal)) return "reaches";
-  const bit = 1n << BigInt(signal - 1);
-  const isIn = (field: string) => (signalSet(snapshot.status, field) & bit) !== 0n;
+  const isIn = (field: string) => hasSignal(snapshot.status, field, signal);
   if (isIn("SigCgt") || isIn("SigIgn")) return "reaches";
   return isIn("SigBlk") || snapshot.calls.some(isSigwait) ? "blocked" : "ends";
 }
@@ -52,9 +51,24 @@ export async function isFatalSignal(pid: number, signal: number): Promise<boolea
   return false;
 }
 
-function signalSet(status: string, field: string): bigint {
+/**
+ * Whether a container's program has a handler for a signal, or waits for it. `pid` is the container's PID 1, whose
+ * first child is the program if `hasInit` is set.
+ */
+export async function handlesSignal(pid: number, signal: number, hasInit = false): Promise<boolean> {
+  const program = (hasInit && Number.parseInt(readOrEmpty(`/proc/${pid}/task/${pid}/children`), 10)) || pid;
+  // Shells catch SIGINT even without a trap. A script that cleans up traps SIGTERM too.
+  const isShell = /\/(sh|bash|dash|busybox)$/.test(tryRead(() => readlinkSync(`/proc/${program}/exe`)) ?? "");
+  const telling = isShell && signal === os.constants.signals.SIGINT ? os.constants.signals.SIGTERM : signal;
+  const { status } = snapshotOf(program);
+  if (hasSignal(status, "SigCgt", telling)) return true;
+  if (hasSignal(status, "SigIgn", telling) || nonFatal.has(telling)) return false;
+  return !(await isFatalSignal(program, telling));
+}
+
+function hasSignal(status: string, field: string, signal: number): boolean {
   const hex = new RegExp(`^${field}:\\s*([0-9a-f]+)$`, "m").exec(status)?.[1];
-  return BigInt(`0x${hex ?? "0"}`);
+  return (BigInt(`0x${hex ?? "0"}`) & (1n << BigInt(signal - 1))) !== 0n;
 }
 
 /** The rt_sigtimedwait syscall number on amd64 or arm64. */

@@ -4,6 +4,7 @@ import { once } from "node:events";
 import os from "node:os";
 import { suite, test } from "node:test";
 import {
+  handlesSignal,
   isFatalSignal,
   type ProcessSnapshot,
   signalEffect,
@@ -46,4 +47,31 @@ suite("predicting a signal's effect", () => {
     sleeper.kill();
     await exit;
   });
+});
+
+suite("detecting a handler for the stop signal", () => {
+  const { SIGINT, SIGTERM, SIGWINCH } = signals;
+  const blocks = "import signal; signal.pthread_sigmask(signal.SIG_BLOCK, [15]); print(flush=True); input()";
+  const shell = (setUp: string) => ["sh", "-c", `${setUp}; echo; read line`];
+  /** A parent with a handler, like an init. The trailing command keeps the shell from replacing itself. */
+  const underInit = (setUp: string) => ["sh", "-c", 'trap : TERM; "$@"; :', "init", ...shell(setUp)];
+  for (const [what, [program = "", ...args], signal, expected, hasInit] of [
+    ["a script with a trap", shell("trap : TERM"), SIGTERM, true],
+    ["a script without a trap", shell(":"), SIGTERM, false],
+    ["a script that ignores the signal", shell("trap '' TERM"), SIGTERM, false],
+    ["a shell's own SIGINT handler", shell(":"), SIGINT, false],
+    ["a script that traps SIGINT and SIGTERM", shell("trap : INT TERM"), SIGINT, true],
+    ["a signal that does nothing by default", shell(":"), SIGWINCH, false],
+    ["a program that blocks the signal, like MySQL", ["python3", "-c", blocks], SIGTERM, true],
+    ["a script with a trap under an init", underInit("trap : TERM"), SIGTERM, true, true],
+    ["a script that ignores the signal under an init", underInit("trap '' TERM"), SIGTERM, false, true],
+  ] as const)
+    test(`${expected ? "counts" : "doesn't count"} ${what}`, async () => {
+      const child = spawn(program, args);
+      await once(child.stdout, "data");
+      const isHandled = await handlesSignal(child.pid ?? assert.fail(), signal, hasInit);
+      child.stdin.end("\n");
+      await once(child, "exit");
+      assert.equal(isHandled, expected);
+    });
 });
