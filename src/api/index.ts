@@ -61,6 +61,7 @@ export type { NewEvent } from "./new-event.ts";
 export { type Checks, programFindings, runChecks } from "./preflight.ts";
 export * from "./schema/index.ts";
 export {
+  defaultStopTimeout,
   defineFindings,
   findingOf,
   isGlobal,

@@ -272,6 +272,7 @@ export const errorCatalog = {
     "A node is not responding, or can only be queried from a manager. See the message for details.",
   ),
   KEY_ROTATION_IN_PROGRESS: entry("Conflict", "A key rotation is already in progress. Try again later."),
+  TASK_KILLED: entry("Conflict", "A task with writable storage was killed while it was still shutting down."),
   TASK_NOT_FOUND: entry("NotFound", "No task has this name or ID."),
   TASK_NOT_RUNNING: entry("Conflict", "The task is not running, or the service has no running tasks."),
   CONNECTION_FAILED: entry(

@@ -97,6 +97,7 @@ const InspectedContainer = z.object({
     Cmd: EngineArgs,
     Labels: OptionalMap,
     Tty: z.boolean(),
+    StopSignal: z.string().optional(),
   }),
   HostConfig: z.object({ Dns: Strings, ExtraHosts: Strings, Runtime: z.string().optional() }).optional(),
   NetworkSettings: z

@@ -12,7 +12,15 @@ import { type ClusterNode, findNode, nodeTable, uniqueNameOf } from "../cluster/
 import { compact, deepEqual, inSlices, shortId, timeText } from "../core/index.ts";
 import { Services } from "./manager/services.ts";
 import { whyBlocked } from "./model/blocked.ts";
-import { hasEnded, serviceNameOf, type TaskRecord, type TaskTemplate } from "./model/records.ts";
+import {
+  hasEnded,
+  isWriter,
+  serviceNameOf,
+  serviceTable,
+  type TaskRecord,
+  type TaskTemplate,
+} from "./model/records.ts";
+import { shutdownWait } from "./model/stop-limit.ts";
 import { templateFor } from "./scheduler/task-index.ts";
 
 /**
@@ -129,6 +137,9 @@ function taskViews(
     const { container, ports } = template;
     const State = services.listedState(task);
     const blocked = hasEnded(task) ? undefined : whyBlocked(manager.store, task.service);
+    const DesiredState = serviceTable.has(manager.store, task.service) ? desiredStateOf(task) : "shutdown";
+    const isStopping = DesiredState === "shutdown" && State !== "unknown" && !hasEnded(task);
+    const wait = isStopping ? shutdownWait(task, container) : undefined;
     return {
       Id: task.id,
       Name: task.name,
@@ -141,9 +152,10 @@ function taskViews(
           : [container.NetworkMode],
       ...compact({ Image: container.Command.Image }),
       ...(ports.length > 0 && { Ports: [...ports] }),
-      DesiredState: desiredStateOf(task),
+      DesiredState,
       State,
-      Message: blocked ?? ((State !== "unknown" && task.status.message) || notReadyReason(task)),
+      Message: blocked ?? wait ?? ((State !== "unknown" && task.status.message) || notReadyReason(task)),
+      ...compact({ WritesStorage: isWriter(task) || undefined, Killed: task.status.isKilled }),
       ...compact({ Note: State === "running" ? noteOf(task) : undefined }),
       Created: timeText(task.created),
       Changed: timeText(task.status.changed),

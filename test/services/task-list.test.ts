@@ -54,3 +54,27 @@ test("doesn't list a completed task as one that should be running", async () => 
   const [task] = await api.clusterTasks({ "desired-state": ["shutdown"] });
   assert.deepEqual([task?.State, task?.DesiredState], ["complete", "shutdown"]);
 });
+
+test("lists what a removed service's writer is waiting for, and then its kill", async () => {
+  const fixture = await ServiceFixture.create(2);
+  const Mounts = [{ Type: "volume" as const, Source: "data", Target: "/data" }];
+  await fixture.serve("db", { Container: { Command: { Args: ["db"], Mounts } } });
+  const { node, policies } = fixture.host(1);
+  const api = new HostServices(node, node.manager.clock, async () => "", policies);
+  const listed = async () =>
+    (await api.clusterTasks({})).map((task) => [
+      task.DesiredState,
+      task.Message,
+      task.WritesStorage,
+      task.Killed,
+    ]);
+  const [{ id: Task, node: host = assert.fail() } = assert.fail()] = Services.of(fixture.manager).tasks();
+  assert.deepEqual(await listed(), [["running", "", true, undefined]]);
+
+  await fixture.cluster.during(api.removeService("db"));
+  const waiting = "waiting up to 300s for it to save its data and exit";
+  assert.deepEqual(await listed(), [["shutdown", waiting, true, undefined]]);
+  const Tasks = [{ Task, State: "shutdown", Message: "killed", IsKilled: true } as const];
+  await fixture.cluster.during(Services.of(fixture.manager).report(host, { Tasks }));
+  assert.deepEqual(await listed(), [["shutdown", "killed", true, true]]);
+});

@@ -1,4 +1,5 @@
 import { z } from "zod";
+import { defaultStopTimeout } from "../status/stop-timeout.ts";
 import { Seconds, StringMap, Time } from "./fields.ts";
 import { EndpointConfig } from "./network.ts";
 import { VolumeCreate } from "./volume.ts";
@@ -209,7 +210,7 @@ export const ContainerCreate = z
       .number()
       .int()
       .min(0)
-      .default(10)
+      .default(defaultStopTimeout)
       .meta({ description: "Seconds between the stop signal and SIGKILL." }),
     LogConfig: LogConfig.prefault({}),
   })

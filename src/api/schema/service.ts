@@ -21,6 +21,10 @@ export const TaskContainer = ContainerCreate.omit({
     ExposedPorts: z.array(z.string()).optional().meta({
       description: "Ports that the tasks serve, such as 80 or 8000-8010/tcp, in addition to the image's.",
     }),
+    IsStopTimeoutSet: z.boolean().optional().meta({
+      description:
+        "Makes a StopTimeout of 10 final. By default, a task with writable storage gets up to 300.",
+    }),
   })
   .meta({ id: "TaskContainer" });
 export type TaskContainer = z.infer<typeof TaskContainer>;
@@ -360,6 +364,10 @@ export const Task = z
     State: ListedTaskState,
     Message: z.string().meta({ description: "Why the task is waiting or has stopped." }),
     Note: z.string().optional().meta({ description: "A limitation or an earlier crash of a running task." }),
+    WritesStorage: z.literal(true).optional().meta({ description: "Set if the task has writable storage." }),
+    Killed: z.literal(true).optional().meta({
+      description: "Set if the task had writable storage, and was killed while still shutting down.",
+    }),
     Created: Time,
     Changed: Time,
     NotBefore: Time.optional().meta({

@@ -17,6 +17,7 @@ export { isClusterCheck } from "./checks.ts";
 export { defineFindings, findingOf } from "./findings.ts";
 export { runText, runTimeText, unresolvedRun } from "./schedule.ts";
 export { isGlobal, isJob, serviceModes } from "./service-mode.ts";
+export { defaultStopTimeout, stopTimeoutFields } from "./stop-timeout.ts";
 
 const finding = defineFindings({
   "cluster-node-warning/reported": (a: { message: string }) => ["problem", a.message, nodeAdvice.ready],

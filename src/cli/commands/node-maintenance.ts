@@ -16,7 +16,7 @@ export function nodeDrainCommand(command: Command, context: CliContext): void {
       if (failed.length > 0)
         throw new ExitError(
           1,
-          `node ${node} is drained, but ${namesOf(failed)} could not move. To undo the drain, run weft node activate ${node}`,
+          `node ${node} is drained, but ${namesOf(failed)} could not move safely. To undo the drain, run weft node activate ${node}`,
         );
       await context.print(`${node}\n`);
     });

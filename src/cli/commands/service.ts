@@ -2,6 +2,7 @@ import type { Command } from "commander";
 import type { DataOptions, Service, ServiceSpecInput } from "../../api/index.ts";
 import { isGlobal, replicasText, serviceModes } from "../../api/status/index.ts";
 import { isWeftError, messageOf } from "../../core/index.ts";
+import { RemovedWriters } from "../deploy/stopping-writers.ts";
 import {
   addWaitOptions,
   type PendingChange,
@@ -360,10 +361,14 @@ function logsCommand(command: Command, context: CliContext): void {
 }
 
 function removeCommand(command: Command, context: CliContext): void {
-  command
-    .description("Remove services and their tasks")
+  addWaitOptions(command)
+    .description("Remove services, and wait for their tasks with writable storage to exit")
     .argument("<service...>", "Names or IDs")
-    .action((names: readonly string[]) =>
-      context.changeEach(names, (name) => context.client.removeService(name)),
+    .action((names: readonly string[], options: WaitOptions) =>
+      context.changeEach(names, async (name) => {
+        const writers = new RemovedWriters(context, { service: [name] }, options);
+        await writers.during(() => context.client.removeService(name));
+        writers.assertNoneKilled();
+      }),
     );
 }

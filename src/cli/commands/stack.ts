@@ -15,6 +15,7 @@ import { withDiscoverySocket } from "../deploy/discovery-socket.ts";
 import { mountNotes } from "../deploy/mount-notes.ts";
 import { withReplicaCounts } from "../deploy/replica-counts.ts";
 import { rollBackInOrder, withRollbackAdvice } from "../deploy/roll-back.ts";
+import { RemovedWriters } from "../deploy/stopping-writers.ts";
 import { addWaitOptions, type WaitOptions } from "../deploy/wait-for-services.ts";
 import type { CliContext } from "../framework/context.ts";
 import { collect } from "../framework/weft-command.ts";
@@ -105,9 +106,13 @@ function deployCommand(command: Command, context: CliContext): void {
       if (options.dryRun) return printPlan(await send({ ...request, DryRun: true }));
       const print = (changes: readonly StackChange[]) => printChanges(context, changes, locations);
       const warn = (changes: readonly StackChange[]) => printWarnings(context, changes, locations);
-      await deployInOrder(context, { stack: request, dependencies, send, print, warn }, options).catch(
+      const writers = new RemovedWriters(context, tasksOfStack(name), options);
+      const apply = (body: StackSpecInput) =>
+        body.Prune && !body.DryRun ? writers.during(() => send(body)) : send(body);
+      await deployInOrder(context, { stack: request, dependencies, send: apply, print, warn }, options).catch(
         async (error: unknown) => Promise.reject(await withRollbackAdvice(context, name, error)),
       );
+      writers.assertNoneKilled();
     });
 }
 
@@ -122,8 +127,16 @@ function rollbackCommand(command: Command, context: CliContext): void {
         context.client.rollbackStack(name, { ...request, AbandonData: options.abandonData });
       if (options.dryRun)
         return printChanges(context, await send({ DryRun: true }), new Map(), describePlanned);
-      await rollBackInOrder(context, send, (changes) => printChanges(context, changes), options);
+      const writers = new RemovedWriters(context, tasksOfStack(name), options);
+      const apply = (request: StackRollback) =>
+        request.DryRun ? send(request) : writers.during(() => send(request));
+      await rollBackInOrder(context, apply, (changes) => printChanges(context, changes), options);
+      writers.assertNoneKilled();
     });
+}
+
+function tasksOfStack(name: string): Filters {
+  return { label: [`${stackLabel}=${name}`] };
 }
 
 /** Returns the changes that a rejected dry run would otherwise have made. */
@@ -285,10 +298,12 @@ function removeCommand(command: Command, context: CliContext): void {
       if (volumes && !force && !context.environment.terminals().stdin)
         throw new UsageError("cannot confirm without a terminal. To delete the volumes, add --force");
       return context.forEach(names, async (name) => {
-        const remove = async () => printChanges(context, await context.client.removeStack(name));
-        if (volumes) return removeWithVolumes(context, name, force, remove);
-        await remove();
-        await printKeptVolumes(context, name);
+        const writers = new RemovedWriters(context, tasksOfStack(name));
+        const remove = async () =>
+          printChanges(context, await writers.during(() => context.client.removeStack(name)));
+        if (volumes) await removeWithVolumes(context, name, force, remove);
+        else await remove().then(() => printKeptVolumes(context, name));
+        writers.assertNoneKilled();
       });
     });
 }

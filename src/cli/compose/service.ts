@@ -1,4 +1,5 @@
 import type { ServicePort, ServiceSpecInput } from "../../api/index.ts";
+import { stopTimeoutFields } from "../../api/status/index.ts";
 import { parseImageName } from "../../containers/images/registry/index.ts";
 import { compact, parsePortProtocol, parsePortRange, unlessError } from "../../core/index.ts";
 import { hostAddressOf, publishedPorts } from "../options/service-options.ts";
@@ -77,7 +78,7 @@ function containerOf(service: ComposeValue): ContainerFields {
     ExposedPorts: service.get("expose")?.texts().filter(isExposedPort),
     Sysctls: service.get("sysctls")?.record(),
     StopSignal: service.get("stop_signal")?.text(),
-    StopTimeout: grace && Math.ceil(grace),
+    ...stopTimeoutFields(grace && Math.ceil(grace)),
     LogConfig: loggingOf(service.get("logging")),
   };
 }

@@ -4,7 +4,8 @@ import { hasEnded, listenAdvice, runText, runTimeText } from "../../api/status/i
 import { type CliContext, write } from "../framework/context.ts";
 import { ExitError } from "../messages/failures.ts";
 import { printable } from "../messages/printable.ts";
-import { Progress, type ProgressRow } from "../text/progress.ts";
+import { Progress } from "../text/progress.ts";
+import { assertNoneKilled, rowOf } from "./stopping-writers.ts";
 
 /** Options for commands that wait for a service to converge. */
 export interface WaitOptions {
@@ -48,10 +49,16 @@ export async function waitForServices(
 ): Promise<void> {
   if (detach || changes.length === 0) return;
   const showProgress = quiet ? async () => {} : progressOf(context, isStack);
+  let earlierKills: readonly Task[] | undefined;
   for await (const { services, tasks } of follow(
     context,
     changes.map(({ name }) => name),
   )) {
+    const changed = services.filter((_, index) => !changes[index]?.isUnchanged);
+    // A stack's services may have changed long before this wait, while the deploy waited for dependencies.
+    const isSinceChange = ({ Service, Changed }: Task) =>
+      isStack && changed.some(({ Spec, Updated }) => Spec.Name === Service && Changed > Updated);
+    earlierKills ??= tasks.filter((task) => task.Killed && !isSinceChange(task));
     const outcomes = services.map((service, at) => {
       const { version = 0, run } = changes[at] ?? {};
       return run === undefined ? rolloutState(service, version, isStack) : runState(service, run);
@@ -63,7 +70,6 @@ export async function waitForServices(
     if (outcome?.state === "pending") continue;
 
     const done = services.filter((_, index) => outcomes[index]?.state === "done");
-    const changed = services.filter((_, index) => !changes[index]?.isUnchanged);
     await context.printWarnings(
       done.flatMap((one) => [
         ...one.Problems,
@@ -73,6 +79,7 @@ export async function waitForServices(
     );
     if (outcome?.state === "failed")
       throw new ExitError(1, await explainFailure(context, outcome, changes[at]));
+    assertNoneKilled(tasks.filter(({ Id }) => !earlierKills?.some((task) => task.Id === Id)));
     for (const one of services) assertReachable(one);
     return;
   }
@@ -208,11 +215,6 @@ export function progressOf(context: CliContext, isBrief: boolean) {
 
 function isChanging(task: Task): boolean {
   return !hasEnded(task) && (task.State !== "running" || task.DesiredState !== "running");
-}
-
-function rowOf(task: Task): ProgressRow {
-  const isStopping = task.DesiredState === "shutdown" && !hasEnded(task);
-  return [task.Name, task.Node, isStopping ? "stopping" : task.State, task.Message && `(${task.Message})`];
 }
 
 function summaryOf(service: Service, rollout: RolloutState["state"]): string {

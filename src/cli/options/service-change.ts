@@ -1,5 +1,6 @@
 import { posix } from "node:path";
 import type { ServicePort, ServiceSpec, ServiceSpecInput } from "../../api/index.ts";
+import { stopTimeoutFields } from "../../api/status/index.ts";
 import { selectorPrefix } from "../../core/index.ts";
 import { givenFields, splitAtEquals, withoutPrefix } from "../framework/weft-command.ts";
 import { UsageError } from "../messages/failures.ts";
@@ -146,6 +147,7 @@ function changedContainer(previous: BaseSpec, given: ServiceValues) {
   return {
     ...Container,
     ...givenFields(containerOptions, given),
+    ...stopTimeoutFields(given.StopTimeout),
     ...changedNetworks(previous, given),
     Labels: mergedRecord("container label", Container?.Labels, given.TaskLabels, given.RemovedTaskLabels),
     Sysctls: mergedRecord("sysctl", Container?.Sysctls, given.Sysctls, given.RemovedSysctls),

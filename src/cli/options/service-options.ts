@@ -122,7 +122,7 @@ export const containerOptions = {
   StopSignal,
   StopTimeout: {
     flags: "--stop-grace-period <duration>",
-    help: "Time to wait before SIGKILL (default: 10s)",
+    help: "Time to wait before SIGKILL (default: 10s, or up to 5m with writable storage)",
     parse: (value: string) => Math.ceil(seconds(value)),
   },
   LogConfig,

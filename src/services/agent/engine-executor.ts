@@ -9,7 +9,7 @@ import {
   type NodeHelpers,
   type UnusedImage,
 } from "../../containers/images/index.ts";
-import { runCheck } from "../../containers/runtime/index.ts";
+import { parseSignal, runCheck } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import {
@@ -228,6 +228,7 @@ export class EngineExecutor implements TaskExecutor {
     return {
       pid: State.Running ? State.Pid : undefined,
       isInEngine: true,
+      stopSignal: Config.StopSignal || undefined,
       ...(State.Running && (await imageDefaults(api, Image))),
       endpoints: () => this.#endpointsOf(State.Pid),
       async wait(signal) {
@@ -256,6 +257,9 @@ export class EngineExecutor implements TaskExecutor {
       },
       async stop(signal) {
         if (State.Running) await api.post(`${path}/stop`, undefined, signal);
+      },
+      async kill(signal) {
+        await api.post(`${path}/kill?signal=${parseSignal(signal)}`);
       },
       remove: () => api.delete(`${path}?force=1&v=1`),
     };

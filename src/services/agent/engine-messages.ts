@@ -25,7 +25,8 @@ export function containerConfig({ container, ports }: FilledTask) {
     DnsOptions,
     ExtraHosts,
     Sysctls,
-    ExposedPorts: __, // only the task runner uses them
+    ExposedPorts: __, // only the task runner uses these two
+    IsStopTimeoutSet: ___,
     ...otherOptions
   } = container;
   const {

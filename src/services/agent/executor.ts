@@ -51,6 +51,8 @@ export interface ExecutorContainer extends CheckTarget {
   readonly pid: number | undefined;
   /** Set if Docker or Podman runs the container. */
   readonly isInEngine?: true;
+  /** The service's or the image's stop signal, by name or number. Default: SIGTERM. */
+  readonly stopSignal?: string | undefined;
   /** The health check defined by the container's image. */
   readonly health?: HealthCheck | undefined;
   /** The paths that the container's image declares with `VOLUME`. */
@@ -70,6 +72,8 @@ export interface ExecutorContainer extends CheckTarget {
   start(): Promise<void>;
   /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */
   stop(signal: AbortSignal): Promise<void>;
+  /** Sends a signal, by name or number. Throws if the container has exited. */
+  kill(signal: string): Promise<void>;
   remove(): Promise<void>;
 }
 

@@ -15,7 +15,7 @@ import {
   requireProcess,
   volumesOf,
 } from "../../containers/index.ts";
-import { execAttached, hangUp, type Launcher } from "../../containers/runtime/index.ts";
+import { execAttached, hangUp, type Launcher, parseSignal } from "../../containers/runtime/index.ts";
 import type { Volumes } from "../../containers/volumes/index.ts";
 import type { AttachedProcess, TerminalSize } from "../../core/index.ts";
 import { compact, parseAddress, taskLabel, unlessError } from "../../core/index.ts";
@@ -127,6 +127,7 @@ export class RuntimeExecutor implements TaskExecutor {
     const image = record.process && record.image && images.find(record.image).config;
     return {
       pid: record.process?.identity.pid,
+      stopSignal: record.config.StopSignal,
       health: image?.Health,
       imageVolumes: image?.Volumes,
       imagePorts: image?.ExposedPorts,
@@ -139,6 +140,10 @@ export class RuntimeExecutor implements TaskExecutor {
       output: ({ tail, follow }, signal) => logLinesOf(host.logs(id, { tail, follow, signal })),
       start: () => manager.startContainer(id),
       stop: () => manager.stopContainer(id, { timeout: undefined }),
+      async kill(signal) {
+        await manager.killContainer(id, { signal });
+        launcher.recordStop(id, parseSignal(signal)); // so that a host shutdown doesn't repeat it
+      },
       remove: () => manager.removeContainer(id, { force: true }),
     };
   }
@@ -158,6 +163,6 @@ export function containerRequest({
   }));
   const NetworkMode = container.NetworkMode === "bridge" ? "" : container.NetworkMode; // `bridge` is already the default
   const Health = { Args: [] }; // the task runner handles health checks itself
-  const { ExposedPorts: _, ...config } = container; // only the task runner uses them
+  const { ExposedPorts: _, IsStopTimeoutSet: __, ...config } = container; // only the task runner uses them
   return { ...ContainerCreate.parse({ ...config, Name: name, NetworkMode, Health }), Ports };
 }

@@ -56,6 +56,7 @@ export interface TaskAgentInit {
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
   readonly connectionsIn?: TaskContext["connectionsIn"];
+  readonly signals?: TaskContext["signals"];
   readonly isProbe?: TaskContext["isProbe"];
   /** Defaults to checking /proc. */
   readonly processExists?: (pid: number) => boolean;
@@ -178,7 +179,7 @@ export class TaskAgent {
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, maxMessageLength) });
       else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
-        this.#report({ ...last, IsUnconfirmed: undefined });
+        this.#report({ ...last, IsUnconfirmed: undefined, IsKilled: status.IsKilled });
     };
     let pid: number | undefined;
     const context: TaskContext = {

@@ -35,6 +35,7 @@ import {
   hasEnded,
   isBeingPrepared,
   isWriter,
+  mayBeRunning,
   mayReturn,
   meshPortsOf,
   publishedPorts,
@@ -48,6 +49,7 @@ import type { ExecutorContainer, TaskExecutor } from "./executor.ts";
 import { permitRestarts, serveWithRestarts } from "./local-restarts.ts";
 import { localTask } from "./local-tasks.ts";
 import { drainProxies } from "./proxy-drain.ts";
+import { type StopContext, stopTask, withKill } from "./stop-task.ts";
 import { type Connection, checkAwaitedPorts, checkListeners, portsWithClients } from "./task-listeners.ts";
 import { type AddressesOf, withHostAddresses } from "./task-ports.ts";
 import { withSecrets } from "./task-secrets.ts";
@@ -62,11 +64,12 @@ interface OneOffSession {
   readonly close: () => void;
 }
 
-export interface TaskContext {
+export interface TaskContext extends StopContext {
   readonly node: Pick<ClusterNode, "records" | "managers"> & {
     readonly networks: Pick<ClusterNode["networks"], "catchUp">;
   };
-  readonly secretFiles: Pick<SecretFiles, "write" | "remove" | "readPermit" | "writePermit">;
+  readonly secretFiles: StopContext["secretFiles"] &
+    Pick<SecretFiles, "write" | "remove" | "readPermit" | "writePermit">;
   readonly executor: TaskExecutor;
   readonly writers: Pick<WriterGuard, "start" | "writersOf">;
   readonly shipped: Pick<ShippedImages, "archive" | "unusedImages">;
@@ -142,11 +145,18 @@ export async function runTask(context: TaskContext, id: string): Promise<void> {
 
   if (end.State === "rejected") context.report(end); // report now, in case the next engine call fails too
   const container = await stopContainer(context, id);
-  context.secretFiles.remove(id);
+  end = withKill(context, record(), end);
   context.report(end);
+  // Only the stop note knows of a kill, so keep it until the managers do.
+  if (end.IsKilled) await until(context, () => isEndRecorded(record()), signal);
+  context.secretFiles.remove(id);
 
   await until(context, () => record() === undefined, signal); // keep the logs readable until the record is deleted
   if (container !== undefined) await container.remove();
+}
+
+function isEndRecorded(task: FilledTask | undefined): boolean {
+  return task === undefined || !mayBeRunning(task);
 }
 
 /** Drains and stops a task's container if it is running. Returns the container, if there is one. */
@@ -154,7 +164,7 @@ async function stopContainer(context: TaskContext, id: string): Promise<Executor
   const container = await context.executor.find(id);
   if (container?.pid !== undefined) {
     await drain(context, container, localTask(context.node.records, id));
-    await container.stop(context.signal);
+    await stopTask(context, container, localTask(context.node.records, id));
   }
   return container;
 }

@@ -3,6 +3,7 @@
 import { isJob, type MoveProgress, type ReplicaMove } from "../../api/index.ts";
 import type { Id } from "../../core/index.ts";
 import { hasEnded, replicaName, type ServiceRecord, type TaskRecord } from "../model/records.ts";
+import { shutdownWait } from "../model/stop-limit.ts";
 import { isWanted } from "../scheduler/slot.ts";
 import { messageWithHint } from "../scheduler/update.ts";
 import { culpritOf } from "./service-status.ts";
@@ -16,6 +17,8 @@ export class DrainProgress {
   readonly #node: Id;
   /** The replicas seen on the node so far. They stay listed after they have left. */
   readonly #affected = new Set<string>();
+  /** The IDs of the tasks seen alive on the node, so that a kill from before the drain doesn't count. */
+  readonly #seen = new Set<Id>();
 
   constructor(services: Services, node: Id) {
     this.#services = services;
@@ -60,6 +63,10 @@ export class DrainProgress {
     if (unstopped !== undefined)
       return { State: "failed", Message: `may still be running: ${unstopped.status.message}` };
     const task = own.find((one) => !hasEnded(one));
+    for (const one of own) if (!hasEnded(one)) this.#seen.add(one.id);
+    const killed = own.find(({ id, status }) => status.isKilled && this.#seen.has(id));
+    if (killed !== undefined)
+      return { State: "failed", Message: `may have lost data: ${killed.status.message}` };
     if (task === undefined) return undefined;
     if (service !== undefined && isJob(service.spec)) return moving("waiting for the job to finish");
     if (this.#services.listedState(task) === "unknown") return moving("waiting for the node to respond");
@@ -70,7 +77,9 @@ export class DrainProgress {
         State: "failed",
         Message: `still runs on this node, because its new task stopped: ${failed.status.message}. To retry now, activate the node and drain it again`,
       };
-    return moving(isWanted(task) ? "starting the new task" : "stopping the old task");
+    if (isWanted(task)) return moving("starting the new task");
+    const wait = shutdownWait(task, this.#services.filled(task).container);
+    return moving(wait === undefined ? "stopping the old task" : `stopping ${task.name}: ${wait}`);
   }
 
   /** Describes a replica that has left the node. */

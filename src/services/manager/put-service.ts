@@ -250,11 +250,14 @@ function checkGlobalConstraints(reader: StoreReader, desired: ServiceSpec, previ
 }
 
 function haveSameTasks(a: ServiceSpec, b: ServiceSpec): boolean {
+  // Services from before this field get it with their next deploy, which must not restart them.
+  const settingsOf = ({ Container: { IsStopTimeoutSet: _, ...Container }, ...spec }: ServiceSpec) =>
+    taskSettings({ ...spec, Container });
   return (
     a.Mode === b.Mode &&
     a.ForceUpdate === b.ForceUpdate &&
     a.MaxReplicasPerNode === b.MaxReplicasPerNode &&
-    deepEqual(taskSettings(a), taskSettings(b))
+    deepEqual(settingsOf(a), settingsOf(b))
   );
 }
 

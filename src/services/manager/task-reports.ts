@@ -54,6 +54,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     listeners: report.Listeners ?? known.listeners,
     isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
     isInterrupted: report.IsInterrupted,
+    isKilled: report.IsKilled,
     storage: known.storage ?? report.Storage,
     hasImageVolume: known.hasImageVolume ?? report.HasImageVolume,
     warnings: report.Warnings,
@@ -68,7 +69,9 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
       return undefined;
     return { ...known, presumedEnd: { ...known.presumedEnd, isRefuted: true } };
   }
-  if (hasEnded(task)) return confirmsEnd(task, report) ? { ...known, presumedEnd: undefined } : undefined;
+  const kill = report.IsKilled && { isKilled: report.IsKilled, message: report.Message, changed: now };
+  if (hasEnded(task))
+    return confirmsEnd(task, report) ? { ...known, ...kill, presumedEnd: undefined } : undefined;
   // A delayed report must not move a task back to an earlier state.
   return TaskState.options.indexOf(State) > TaskState.options.indexOf(known.state) ? reported : undefined;
 }

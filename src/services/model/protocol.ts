@@ -59,6 +59,8 @@ export const TaskReport = z.object({
   HasImageVolume: z.literal(true).optional(),
   /** Set if the container ended while the daemon was down, as it does in a reboot. */
   IsInterrupted: z.literal(true).optional(),
+  /** Set if the node killed a writer that was still shutting down. */
+  IsKilled: z.literal(true).optional(),
   /** Set if the node has given up on the task, but cannot tell whether its container has stopped. */
   IsUnconfirmed: z.literal(true).optional(),
 });

@@ -187,6 +187,8 @@ const TaskStatus = recordOf({
   isUnreachable: z.literal(true).optional(),
   /** Set if the container ended while its node's daemon was down, which says nothing about its version. */
   isInterrupted: z.literal(true).optional(),
+  /** Set if the node killed a writer that was still shutting down; see agent/stop-task.ts. */
+  isKilled: z.literal(true).optional(),
   /** The number of reports that changed the message but not the state. */
   detailUpdates: z.number().optional(),
   /** When the task entered the `running` state. */

@@ -20,6 +20,8 @@ const historyLimit = 4;
 const selfStopDelay = 1000;
 /** How long a failed one-off job is kept so that its client can learn the reason, in ms. */
 const failedOneOffDelay = 60_000;
+/** How long a killed writer stays listed after a scale-down, and after its service's removal, in ms. */
+const killedDelay = { scaled: 3_600_000, removed: 10_000 } as const;
 
 /**
  * Creates, stops and schedules tasks to bring a batch of replicas (slots) to their desired state. It is
@@ -198,8 +200,10 @@ function stopReplaced(slot: Slot): void {
 /** Stops and deletes the tasks of a removed service. */
 function stopRemoved(slot: Slot): void {
   if (slot instanceof ServiceSlot) return;
+  const isExpired = (task: TaskRecord) =>
+    isPrunable(slot, task) && !isRecentKill(slot, task, killedDelay.removed);
   for (const task of slot.tasks)
-    if (isPrunable(slot, task) || task.node === undefined) slot.remove(task);
+    if (isExpired(task) || task.node === undefined) slot.remove(task);
     else slot.stop(task);
 }
 
@@ -210,8 +214,18 @@ function pruneHistory(slot: ServiceSlot): void {
   const ended = stopped.filter((task) => isPrunable(slot, task));
   const { active, history = [] } = slot.service.schedule ?? {};
   const isListedRun = ({ spec }: TaskRecord) => [active, ...history].some((run) => run?.id === spec.version);
-  for (const task of slotExists(slot) ? ended.slice(0, -historyLimit) : ended)
-    if (!isListedRun(task)) slot.remove(task);
+  const expired = slotExists(slot)
+    ? ended.slice(0, -historyLimit)
+    : ended.filter((task) => !isRecentKill(slot, task, killedDelay.scaled));
+  for (const task of expired) if (!isListedRun(task)) slot.remove(task);
+}
+
+/** Whether a task was killed within `delayMs`, so that its record must stay for the waiting command to see. */
+function isRecentKill(slot: Slot, { status }: TaskRecord, delayMs: number): boolean {
+  if (!status.isKilled) return false;
+  const due = slot.cluster.deadline(status.changed, delayMs);
+  slot.requeueAt(due);
+  return slot.cluster.now < due;
 }
 
 /**

@@ -12,6 +12,7 @@ import {
   type TaskRecord,
   type TaskTemplate,
 } from "../model/records.ts";
+import { stopLimitOf } from "../model/stop-limit.ts";
 import type { ClusterView } from "./cluster-view.ts";
 import type { ServiceSlot, Slot } from "./slot.ts";
 
@@ -131,9 +132,9 @@ export function orphanUnstopped(slot: Slot): void {
   for (const task of slot.tasks) {
     if (task.node === undefined || task.spec.desiredState === "running" || hasEnded(task)) continue;
     const stopRequested = cluster.isReady(task.node) ? (task.status.stopRequested ?? cluster.now) : undefined;
-    const { StopTimeout, Labels } = cluster.templateOf(task).container;
-    const marginMs = Math.max(stopMarginMs, stopMarginMs - defaultDrainMs + drainTimeOf(Labels));
-    const due = cluster.deadline(stopRequested, StopTimeout * 1000 + marginMs);
+    const { container } = cluster.templateOf(task);
+    const marginMs = Math.max(stopMarginMs, stopMarginMs - defaultDrainMs + drainTimeOf(container.Labels));
+    const due = cluster.deadline(stopRequested, stopLimitOf(task, container) * 1000 + marginMs);
     slot.requeueAt(due);
     if (task.status.state === "assigned")
       slot.requeueAt(cluster.deadline(task.status.changed, cluster.assignedMs)); // see isUnacked()

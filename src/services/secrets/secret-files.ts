@@ -28,12 +28,13 @@ export const SecretFile = recordOf({
 export type SecretFile = z.infer<typeof SecretFile>;
 
 const permitFile = "restart-permit";
+const stopFile = "stop-note";
 
 /**
  * Stores the secret and config files for a node's tasks on a ramfs, which unlike tmpfs is never swapped to
  * disk. Each task has its own directory and receives the files as bind mounts, regardless of the executor.
- * The files survive a daemon restart but not a reboot. A task's restart permit must do the same, so it is stored
- * here too; see ../agent/local-restarts.ts.
+ * The files survive a daemon restart but not a reboot. A task's restart permit and stop note must do the same, so
+ * they are stored here too; see local-restarts.ts and stop-task.ts in ../agent.
  */
 export class SecretFiles {
   readonly #dir: string;
@@ -75,19 +76,35 @@ export class SecretFiles {
 
   /** Returns a task's restart permit, if it has one. */
   readPermit(task: Id): string | undefined {
-    const path = join(this.#dir, task, permitFile);
-    return existsSync(path) ? readFileSync(path, "utf8") : undefined;
+    return this.#read(task, permitFile);
   }
 
   /** Replaces a task's restart permit atomically. Throws KernelError. */
   writePermit(task: Id, text: string): void {
-    const path = join(this.#createDir(task), permitFile);
-    writeFileSync(`${path}.new`, text);
-    renameSync(`${path}.new`, path);
+    this.#replace(task, permitFile, text);
   }
 
   removePermit(task: string): void {
     if (isId(task)) rmSync(join(this.#dir, task, permitFile), { force: true });
+  }
+
+  readStopNote(task: Id): string | undefined {
+    return this.#read(task, stopFile);
+  }
+
+  writeStopNote(task: Id, text: string): void {
+    this.#replace(task, stopFile, text);
+  }
+
+  #read(task: Id, file: string): string | undefined {
+    const path = join(this.#dir, task, file);
+    return existsSync(path) ? readFileSync(path, "utf8") : undefined;
+  }
+
+  #replace(task: Id, file: string, text: string): void {
+    const path = join(this.#createDir(task), file);
+    writeFileSync(`${path}.new`, text);
+    renameSync(`${path}.new`, path);
   }
 
   #createDir(task: Id): string {

@@ -19,7 +19,8 @@ import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { loginOfTask } from "../manager/service-secrets.ts";
 import { fillTask } from "../model/placeholders.ts";
 import { prepareRpc } from "../model/protocol.ts";
-import { hasEnded, type TaskRecord } from "../model/records.ts";
+import { hasEnded, type TaskRecord, taskKey, taskTable } from "../model/records.ts";
+import { shutdownWait } from "../model/stop-limit.ts";
 import { type Claim, claimTable, rebind, volumeKind } from "../model/storage.ts";
 import { activeMove, type MoveRecord, moveKey, moveTable, type VolumeRef } from "../model/volume-move.ts";
 import { movingTasks } from "../scheduler/move-fence.ts";
@@ -122,16 +123,25 @@ function targetOf(reader: StoreReader, move: MoveRecord): NodeRecord {
 }
 
 /** Waits for the source to confirm that its tasks have exited. The scheduler's timeouts bound the wait. */
-async function waitUntilStopped({ manager, rpc, signal, move }: MoveContext): Promise<void> {
-  for (; ; await manager.clock.sleep(stopPollMs, signal)) {
-    const tasks = movingTasks(manager.store, move);
-    if (tasks.length === 0) return;
+async function waitUntilStopped(context: MoveContext): Promise<void> {
+  const { manager, rpc, signal, move } = context;
+  const { store, clock } = manager;
+  const keys = movingTasks(store, move).map(taskKey);
+  for (; ; await clock.sleep(stopPollMs, signal)) {
+    const killed = keys.map((key) => taskTable.get(store, key)).find((task) => task?.status.isKilled);
+    if (killed !== undefined)
+      throw new WeftError("TASK_KILLED", `task ${killed.name} (${killed.status.message}) may have lost data`);
+    const tasks = movingTasks(store, move);
+    const [first] = tasks;
+    if (first === undefined) return;
     const lost = tasks.find(hasEnded);
     if (lost !== undefined)
       throw new WeftError(
         "NODE_UNREACHABLE",
         `task ${lost.name} may still be running on node ${rpc.hostnameOf(move.from)}`,
       );
+    const wait = shutdownWait(first, templateFor(store, first).container);
+    if (wait !== undefined) await report(context, `stopping ${first.name}: ${wait}`, 0);
   }
 }
 

@@ -158,6 +158,10 @@ class ScriptedContainer {
         if (this.ignoresStop) await once(this.#exited.signal, "abort");
         else this.exit(143);
       },
+      kill: async (signal) => {
+        log(signal);
+        if (signal === "SIGKILL") this.exit(137);
+      },
       remove: async () => remove(),
     };
   }
@@ -208,9 +212,19 @@ export class AgentFixture {
   listeners: readonly ListeningSocket[] = [];
   /** The recent connections reported for every container, whose own address is 10.0.0.5. */
   connections: readonly conntrack.FlowTuple[] = [];
-  readonly agent: TaskAgent;
+  /** Whether every container has a handler for its stop signal. */
+  handlesSignals = false;
+  readonly #files = this.#secretFiles();
+  agent = this.#newAgent();
 
-  constructor() {
+  /** Replaces the agent, as a restart of the daemon does. */
+  restartAgent(): void {
+    this.agent.close();
+    this.agent = this.#newAgent();
+    this.agent.start();
+  }
+
+  #newAgent(): TaskAgent {
     const executor = this.#executor();
     const manager = { call: (route: unknown, body: unknown) => this.#handleRpc(route, body) };
     const node = {
@@ -223,7 +237,7 @@ export class AgentFixture {
       task.container.Command.Image === undefined
         ? assert.fail("the task has no image")
         : executor.start(task);
-    this.agent = new TaskAgent({
+    return new TaskAgent({
       shipped: {
         archive: () => Promise.reject(new Error("no shipped images")),
         unusedImages: async () => [],
@@ -235,7 +249,11 @@ export class AgentFixture {
       },
       containerMounts: async () => [],
       writers: new WriterGuard([async () => this.writers], this.clock),
-      secretFiles: this.#secretFiles(),
+      secretFiles: this.#files,
+      signals: {
+        handlesSignal: async () => this.handlesSignals,
+        isFatalSignal: async () => !this.handlesSignals,
+      },
       addressesOf: () => [],
       listenersIn: () => () => this.listeners,
       connectionsIn: async () => this.connections,
@@ -318,8 +336,9 @@ export class AgentFixture {
   }
 
   #secretFiles(): TaskAgentInit["secretFiles"] {
+    const notes = memoryPermits(new Map());
     return {
-      ...memoryPermits(new Map()),
+      ...notes,
       tasks: () => [...this.secretFiles.keys()],
       write: async (task, files, fetch) => {
         this.secretFiles.set(
@@ -328,7 +347,10 @@ export class AgentFixture {
         );
         return files.map(({ target }) => Mount.parse({ Type: "bind", Source: "/memory", Target: target }));
       },
-      remove: (task) => void this.secretFiles.delete(task),
+      remove: (task) => {
+        notes.remove(task);
+        this.secretFiles.delete(task);
+      },
     };
   }
 

@@ -6,7 +6,7 @@ import { DrainProgress } from "../../../src/services/manager/drain-progress.ts";
 import { hasEnded } from "../../../src/services/model/records.ts";
 import { isWanted } from "../../../src/services/scheduler/slot.ts";
 import { type ServiceWorld, worldOf } from "./service-world.ts";
-import { nodeAt, placementOf, specWith, volume } from "./stateful-world.ts";
+import { nfs, nodeAt, placementOf, specWith, volume } from "./stateful-world.ts";
 
 const web = (fields = {}) => specWith("web", [], fields);
 
@@ -165,3 +165,19 @@ for (const Condition of ["any", "on-failure"] as const)
     await world.decide();
     assert.equal((await follow(world)).at(-1), "web.1 moved to host2");
   });
+
+test("names the writer that it waits for, and fails only the drain during which it is killed", async () => {
+  const world = await drained(specWith("web", [nfs]));
+  const [{ id: Task, name } = assert.fail()] = world.running;
+  const source = nodeAt(world, 1).id;
+  world.statuses.set(source, { state: "ready", code: "ready", reason: "" }); // it reports nothing by itself
+  const drain = watch(world);
+  const waiting = `web.1 moving stopping ${name}: waiting up to 300s for it to save its data and exit`;
+  assert.equal((await follow(world, drain)).at(-1), waiting);
+
+  await world.services.report(source, {
+    Tasks: [{ Task, State: "shutdown", Message: "killed", IsKilled: true }],
+  });
+  assert.deepEqual(await follow(world, drain), ["web.1 failed may have lost data: killed"]);
+  assert.equal((await follow(world)).at(-1), "web.1 moved to host2");
+});

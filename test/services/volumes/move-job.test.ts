@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { releaseVolume } from "../../../src/services/cluster-volumes.ts";
-import { serviceTable } from "../../../src/services/index.ts";
+import { Services, serviceTable } from "../../../src/services/index.ts";
+import { activeMove } from "../../../src/services/model/volume-move.ts";
 import { MemoryExecutor } from "../../cluster/simulation/memory-executor.ts";
 import { moveFixture, signal, steps } from "./move-fixture.ts";
 
@@ -137,4 +138,23 @@ test("does not interrupt a job that started during the pull", async (t) => {
   await deploy("migrate", ["data"], { Mode: "replicated-job" });
   assert.match((await move()).Message, /job migrate is using it/);
   assert.deepEqual(fixture.counts(), [0, 2, 0]);
+});
+
+test("names the writer that it waits for, and fails if that is killed", async (t) => {
+  const { fixture, start, finish, during, namesOn } = await moveFixture(t);
+  const [Task = assert.fail()] = fixture.tasks().flat();
+  const { find } = MemoryExecutor.prototype;
+  t.mock.method(MemoryExecutor.prototype, "find", async function (this: MemoryExecutor, id: string) {
+    const container = await find.call(this, id);
+    return container && { ...container, stop: container.wait };
+  });
+  const updates = await start();
+  await fixture.pass(60);
+  assert.match(activeMove(fixture.manager.store)?.message ?? "", /^stopping db\.1\.\w+: waiting up to 300s/);
+
+  const Tasks = [{ Task, State: "shutdown", Message: "killed", IsKilled: true } as const];
+  await during(Services.of(fixture.manager).report(fixture.idOf(2), { Tasks }));
+  const { State, Message } = await during(finish(updates));
+  assert.deepEqual([State, namesOn(3)], ["failed", []]);
+  assert.match(Message, /\(killed\) may have lost data/);
 });
