@@ -49,13 +49,14 @@ export interface TaskAgentInit {
   readonly writers: TaskContext["writers"];
   /** Lists the containers of all engines, including stopped ones. */
   readonly containerMounts: () => Promise<readonly ContainerMounts[]>;
-  readonly secretFiles: TaskContext["secretFiles"] & Pick<SecretFiles, "tasks" | "removePermit">;
+  readonly secretFiles: TaskContext["secretFiles"] & Pick<SecretFiles, "tasks">;
   readonly shipped: TaskContext["shipped"];
   readonly files: TaskContext["files"];
   readonly addressesOf: TaskContext["addressesOf"];
   readonly onRun?: TaskContext["onRun"];
   readonly listenersIn?: TaskContext["listenersIn"];
   readonly connectionsIn?: TaskContext["connectionsIn"];
+  readonly signals?: TaskContext["signals"];
   readonly isProbe?: TaskContext["isProbe"];
   /** Defaults to checking /proc. */
   readonly processExists?: (pid: number) => boolean;
@@ -186,7 +187,12 @@ export class TaskAgent {
       if (isId(Task) && (last === undefined || !isTerminal(last.State)))
         this.#report({ Task, ...status, Message: status.Message.slice(0, maxMessageLength) });
       else if (last?.IsUnconfirmed && isTerminal(status.State) && !status.IsUnconfirmed)
-        this.#report({ ...last, IsUnconfirmed: undefined, Anonymous: status.Anonymous });
+        this.#report({
+          ...last,
+          IsUnconfirmed: undefined,
+          IsKilled: status.IsKilled,
+          Anonymous: status.Anonymous,
+        });
     };
     let pid: number | undefined;
     const context: TaskContext = {

@@ -109,6 +109,7 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
     listeners: report.Listeners ?? known.listeners,
     isUnreachable: State === "starting" ? (report.IsUnreachable ?? known.isUnreachable) : undefined,
     isInterrupted: report.IsInterrupted,
+    isKilled: report.IsKilled,
     storage: known.storage ?? report.Storage,
     anonymous: report.Anonymous ?? known.anonymous,
     warnings: report.Warnings,
@@ -123,9 +124,10 @@ function statusAfter(task: TaskRecord, report: TaskReport, now: number): TaskSta
       return undefined;
     return { ...known, presumedEnd: { ...known.presumedEnd, isRefuted: true } };
   }
+  const kill = report.IsKilled && { isKilled: report.IsKilled, message: report.Message, changed: now };
   if (hasEnded(task))
     return confirmsEnd(task, report)
-      ? { ...known, anonymous: reported.anonymous, presumedEnd: undefined }
+      ? { ...known, ...kill, anonymous: reported.anonymous, presumedEnd: undefined }
       : undefined;
   // A delayed report must not move a task back to an earlier state.
   return TaskState.options.indexOf(State) > TaskState.options.indexOf(known.state) ? reported : undefined;
