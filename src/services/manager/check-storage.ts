@@ -72,12 +72,9 @@ export function storageFacts(
     })),
     tasksOf: (service) => index.tasksOf(service),
     hasRoom: (service, node) => {
-      const demand = {
-        service,
-        template: templateOf(service, []),
-        load: index.load,
-        spread: { count: () => 0 },
-      };
+      // A service that has yet to be written has no versions for its secrets, and they take no room.
+      const template = templateOf({ ...service, spec: { ...service.spec, Secrets: [], Configs: [] } }, []);
+      const demand = { service, template, load: index.load, spread: { count: () => 0 } };
       return unmetRequirement(node, demand) === undefined;
     },
     now: clock.now(),

@@ -1,9 +1,10 @@
-import { type ServiceRun, ServiceSpec } from "../../api/index.ts";
+import { isGlobal, type Mount, type ServiceRun, ServiceSpec } from "../../api/index.ts";
 import { compact, shortId, stackLabel } from "../../core/index.ts";
 import type { Transaction } from "../../core/store/index.ts";
 import { fillForSlot, referencedLabels } from "../model/placeholders.ts";
 import { type ServiceRecord, serviceTable } from "../model/records.ts";
 import { loginTable } from "../secrets/index.ts";
+import { declaredSlotVolumes } from "../storage/mounts.ts";
 import { putService, type ServiceDeps } from "./put-service.ts";
 
 /** Leaves room for the suffix of a one-off job's name, which is limited to 63 characters. */
@@ -41,6 +42,10 @@ export function putOneOff(
 
 function commandOf(source: ServiceRecord, { Args, Env, AllowMultipleWriters: _, ...overrides }: ServiceRun) {
   const { Command } = source.spec.Container;
+  // The command gets the first replica's storage, including the anonymous volumes that the service's mounts ask for.
+  const sourceOf = (mount: Mount) =>
+    (isGlobal(source.spec) ? undefined : declaredSlotVolumes(source, 1, [mount])[0]) ??
+    fillForSlot(mount.Source, source, 1);
   const variables = new Map([...Command.Env, ...Env].map((text) => [text.split("=")[0], text]));
   return {
     ...Command,
@@ -48,7 +53,7 @@ function commandOf(source: ServiceRecord, { Args, Env, AllowMultipleWriters: _, 
     // As in Docker, a new entrypoint discards the default arguments.
     Args: Args.length > 0 || overrides.Entrypoint !== undefined ? Args : Command.Args,
     Env: [...variables.values()],
-    Mounts: Command.Mounts.map((mount) => ({ ...mount, Source: fillForSlot(mount.Source, source, 1) })),
+    Mounts: Command.Mounts.map((mount) => ({ ...mount, Source: sourceOf(mount) })),
     Tty: overrides.Tty === true,
     OpenStdin: true,
   };

@@ -73,7 +73,8 @@ function adviceFor(service: Service, { record, problem, status, hasWriter }: Str
     excluded: "Fix the constraints or the node's labels",
   };
   let move = `move the data with weft volume move ${source} NODE`;
-  if (state === "planned") move = `run weft service restart ${service.spec.Name} to look for another node`;
+  if (state === "planned")
+    move = `${problem === "not-ready" ? "drain it and " : ""}run weft service restart ${service.spec.Name} to look for another node`;
   else if (isPath(source)) {
     const first = hasWriter ? `power it off, run weft node rm --force ${node}, ` : "";
     move = `${first}${problem === "inactive" || problem === "excluded" ? "copy" : "restore"} the directory to another node and run ${moveCommand(service)}. If its files are disposable, set --failover auto (x-weft-failover in Compose) instead`;

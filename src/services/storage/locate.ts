@@ -73,9 +73,7 @@ export function locate(check: Check, wanted: Wanted, eligible: readonly NodeReco
     ...usable.map(({ node, hostname }) => ({ id: node, hostname })),
     ...storage
       .copiesOf(source)
-      .filter(
-        (record) => isPerNode(record) || (record.state === "planned" && !hasResponded(facts, record.node.id)),
-      )
+      .filter((record) => isPerNode(record) || isUnconfirmedPlan(check, record))
       .filter((record) => isEligible(record.node.id) && !usable.some(({ node }) => node === record.node.id))
       .map(({ node }) => node),
   ];
@@ -84,6 +82,15 @@ export function locate(check: Check, wanted: Wanted, eligible: readonly NodeReco
   for (const { node, hostname, Created } of isShared ? [] : found)
     leaveBehind(check, wanted, source, { id: node, hostname }, Created);
   return { ...wanted, evidence: "new", holders: [] };
+}
+
+/** Whether an earlier request may have found data on a node that is now silent. Draining the node skips it. */
+function isUnconfirmedPlan(check: Check, { state, node }: StorageRecord): boolean {
+  return (
+    state === "planned" &&
+    !hasResponded(check.facts, node.id) &&
+    check.node(node.id)?.availability !== "drain"
+  );
 }
 
 /** Whether a node's copy is out of reach for good. A removed node's volume waits for `volume release`. */

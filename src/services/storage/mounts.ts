@@ -149,8 +149,12 @@ export function anonymousTargets(
 }
 
 /** Names the anonymous volumes that a slot's own mounts ask for. Someone may import data into them before it starts. */
-export function declaredSlotVolumes({ spec }: Service, slot: number): readonly string[] {
-  const targets = keepsVolumes(spec) ? anonymousTargets(spec.Container.Command.Mounts) : [];
+export function declaredSlotVolumes(
+  { spec }: Service,
+  slot: number,
+  mounts: readonly Mount[] = spec.Container.Command.Mounts,
+): readonly string[] {
+  const targets = keepsVolumes(spec) ? anonymousTargets(mounts) : [];
   return targets.map((target) => slotVolume(spec.Name, slot, target));
 }
 

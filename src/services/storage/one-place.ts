@@ -100,9 +100,16 @@ function placeGroup(check: Check, group: Group, load: Map<Id, number>): void {
   if (located === undefined) return;
   const tasks = tasksOf(check, group);
   const nodes = chooseNodes(check, group, located, tasks, load);
-  for (const location of located.locations) plan(check, group, location, nodes);
+  // A lone replica's other storage follows its records.
+  const isSettled =
+    replicasOf(group) === 1 && located.locations.some(({ evidence }) => evidence === "recorded");
+  for (const location of located.locations) plan(check, group, location, isSettled ? [] : nodes);
   if (nodes?.length)
     check.misplaced.push(...tasks.filter(({ node }) => !nodes.some(({ id }) => id === node)));
+}
+
+function replicasOf({ services }: Group): number {
+  return services.values().reduce((sum, count) => sum + count, 0);
 }
 
 interface Located {
@@ -219,13 +226,13 @@ function tasksOf({ facts }: Check, { members, services }: Group): readonly TaskR
 /** Returns the nodes that the scheduler may choose from, or undefined if any node will do. */
 function chooseNodes(
   check: Check,
-  { services }: Group,
+  group: Group,
   { locations, candidates }: Located,
   tasks: readonly TaskRecord[],
   load: Map<Id, number>,
 ): readonly NodeRecord[] | undefined {
   const { storage, facts } = check;
-  const replicas = services.values().reduce((sum, count) => sum + count, 0);
+  const replicas = replicasOf(group);
   const isWritten = locations.some((location) => location.isWritten);
   const isNew = locations.every(({ evidence }) => evidence === "new");
   if (!isWritten) return isNew ? undefined : candidates;
@@ -246,7 +253,7 @@ function chooseNodes(
   // The first task to start decides for itself, but not for others.
   if (replicas === 1) return isNew && nodes.length === available ? undefined : nodes;
 
-  prefer((node) => services.keys().every((service) => facts.hasRoom(service, node)));
+  prefer((node) => group.services.keys().every((service) => facts.hasRoom(service, node)));
   prefer(({ id }) => locations.some(({ source }) => storage.get(source, id)?.state === "planned"));
   const loadOf = ({ id }: NodeRecord) => load.get(id) ?? 0;
   const chosen = nodes.toSorted((a, b) => loadOf(a) - loadOf(b) || a.number - b.number).slice(0, 1);

@@ -73,7 +73,7 @@ export function pinsOf(view: StorageView, service: Service, slot: number): reado
     project === undefined ? [] : view.storage.copiesOf(project).filter(isCurrent),
     ...anonymousCopies(view, service, slot).map((record) => [record]),
     ...declaredSlotVolumes(service, slot).map((name) =>
-      view.storage.copiesOf(name).filter(({ state }) => state === "planned"),
+      view.storage.copiesOf(name).filter(({ state, users }) => state !== "released" && users.length === 0),
     ),
   ];
   return pins.flatMap((copies) => (copies[0] === undefined ? [] : { source: copies[0].source, copies }));

@@ -43,7 +43,10 @@ export function refuseSecondCopies(check: Check): void {
     for (const write of writes) {
       refuseReplicas(check, write);
       refuseContainers(check, write);
-      for (const other of otherWrites(check, write)) refuseService(check, write, other);
+      // One reason is enough, however many services share the storage.
+      const known = check.problems.length;
+      for (const other of otherWrites(check, write))
+        if (check.problems.length === known) refuseService(check, write, other);
     }
   }
 }
@@ -131,7 +134,7 @@ function refuseService(check: Check, write: Write, other: Write): void {
     : (!isSameStack || isLeftover) && service.oneOff === undefined && isTakenFromStranger(check, write);
   if (!isRefused) return;
 
-  let remedy = isAskedFor ? "Mount it read-only" : "Stop it first";
+  let remedy = isAskedFor ? "Give each its own storage" : "Stop it first";
   if (isLeftover) remedy = "It is no longer in the Compose file, so deploy with --prune to replace it";
   else if (service.oneOff !== undefined) remedy = "Run a different command";
   const task = tasksOf(other.service.id).findLast(isActive);

@@ -405,6 +405,20 @@ testCases(
       has("data", 1, 2),
       deploy({ x: { ...writes("data"), ...on(2) } }),
     ],
+    "a one-off that writes to a stopped replica's anonymous volume": [
+      /^accepted: .*a_x.1@2/,
+      deploy({ x: { Mounts: [{ Type: "volume", Target: "/data" }], Replicas: 0, ...on(2) } }),
+      (world) => world.runOnce("a_x", { Args: ["restore"] }),
+      (world) => world.update("a_x", { Replicas: 1, Constraints: [] }),
+    ],
+    "a plan on a silent node that is then drained": [
+      runs("a_x.1@1"),
+      has("data", 3),
+      deploy({ x: { ...writes("data"), Image: "postgres:typo" } }),
+      silent(3),
+      drain(3),
+      deploy({ x: writes("data") }),
+    ],
     "an anonymous volume that was imported on one node": [
       runs("a_x.1@3"),
       has("a_x.anonymous.data", 3),
@@ -496,4 +510,19 @@ test("a deploy reports the unchanged reader that it restarts", async () => {
     world.survey,
   );
   assert.deepEqual([change?.Action, change?.Restarts], ["updated", true]);
+});
+
+test("a lone replica's new volume follows its records, and needs no plan", async () => {
+  const world = await StorageWorld.create(3);
+  await deploy({ x: writes("data") })(world);
+  await deploy({ x: { ...writes("data", "logs"), Image: "postgres:typo" } })(world);
+  assert.equal(world.records, "data@1 current a_x.1");
+});
+
+test("plans for a later step's replicas, whose secrets have no versions yet", async () => {
+  const world = await StorageWorld.create(3);
+  const services = [specOf("a_x", { ...writes("data"), ...two, Secrets: [{ Name: "key" }] })];
+  const step = { Services: [], Pending: ["a_x"] };
+  await world.services.deploy({ name: "a", networks: [], services, prune: false, step }, world.survey);
+  assert.equal(world.records, "data@1 planned");
 });
