@@ -39,6 +39,8 @@ export class MemoryCluster {
   driversOf: (host: MemoryHost) => Partial<Pick<ControllerDeps, "drivers" | "ipamDrivers">> = () => ({});
   /** Creates the task executor for a starting daemon. */
   executorOf = (_host: MemoryHost, init: MemoryExecutorInit): MemoryExecutor => new MemoryExecutor(init);
+  /** Runs a daemon's timer, which is also how its RPCs arrive. Lets a test tell which host's code is running. */
+  runOn = (_host: MemoryHost, task: () => void): void => task();
   /** The TCP ports that every task listens on. */
   taskPorts: readonly number[] = [];
   /** Log lines from all nodes. */

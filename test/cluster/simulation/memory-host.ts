@@ -1,4 +1,4 @@
-import type { SocketAddress, Transport } from "../../../src/cluster/gossip/index.ts";
+import type { SocketAddress, Timers, Transport } from "../../../src/cluster/gossip/index.ts";
 import type { ManagerServerOptions } from "../../../src/cluster/manager/serve-manager.ts";
 import { ClusterNode } from "../../../src/cluster/node/cluster-node.ts";
 import { localStores } from "../../../src/cluster/node/local-stores.ts";
@@ -142,7 +142,11 @@ export class MemoryHost {
   async start(): Promise<void> {
     this.#isOn = true;
     const { time, random } = this.#cluster;
-    const life = new DaemonLife(time, () => this.clockOffset);
+    const timers: Timers = {
+      monotonic: () => time.monotonic(),
+      after: (ms, task) => time.after(ms, () => this.#cluster.runOn(this, task)),
+    };
+    const life = new DaemonLife(timers, () => this.clockOffset);
     const base = await this.#base.open();
     life.onExit(() => base.die());
     this.#store = base.store;

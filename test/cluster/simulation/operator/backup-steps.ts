@@ -3,12 +3,11 @@ import { createBackup, tablesWith } from "../../../../src/cluster/index.ts";
 import { stackLabel } from "../../../../src/core/index.ts";
 import { crashTask } from "./container-steps.ts";
 import type { Backup, Operator, Step, WeightedSteps } from "./operator.ts";
-import { writableMounts } from "./second-copies.ts";
+import { reconnectMs } from "./site.ts";
+import { namedMounts } from "./specs.ts";
 import { deploy } from "./stack-steps.ts";
+import { isPath } from "./storage.ts";
 import { release } from "./volume-steps.ts";
-
-/** How long the workers may take to reconnect to a restored manager. */
-const reconnectMs = 4000;
 
 export const backUp: Step = async (operator) => {
   const { store, features } = operator.site.manager.node.manager;
@@ -26,13 +25,13 @@ export const backUp: Step = async (operator) => {
 async function restore(operator: Operator, backup: Backup): Promise<void> {
   const { site, backups } = operator;
   operator.matchingFile.clear();
-  // A known limit: a service that is stateless in the backup starts without waiting for the nodes' reports.
-  for (const spec of backup.specs)
-    if (spec.Container.Command.Mounts.every(({ Source }) => Source === "")) site.oracle.data.forced(spec);
   await operator.issue({
     kind: "cluster restore",
     text: `${backups.indexOf(backup) + 1}`,
-    run: () => site.manager.node.restore(backup.bytes, {}),
+    run() {
+      site.oracle.restoring(backup.specs);
+      return site.manager.node.restore(backup.bytes, {});
+    },
   });
   await site.pass(reconnectMs);
   await operator.settle();
@@ -57,9 +56,14 @@ const restoreFreshBackup: Step = async (operator) => {
 async function recover(operator: Operator): Promise<void> {
   const { site } = operator;
   const waiting = (await site.services()).filter((service) => !site.hasConverged(service));
-  for (const { Source } of waiting.flatMap(({ Spec }) => writableMounts(Spec))) {
-    const holder = site.oracle.movedTo(Source);
-    if (holder !== undefined) await release(operator, Source, holder);
+  const { oracle } = site;
+  const volumes = waiting
+    .flatMap(({ Spec }) => [...namedMounts(Spec).map(({ source }) => source), ...oracle.anonymousOf(Spec)])
+    .filter((source) => !isPath(source));
+  for (const volume of new Set(volumes)) {
+    const to = oracle.copies.holderOf(volume);
+    for (const from of site.machines.filter((machine) => oracle.copies.isOld(machine, volume)))
+      if (to !== undefined) await release(operator, volume, to, from);
   }
   for (const [stack, file] of operator.files)
     if (waiting.some(({ Spec }) => Spec.Labels[stackLabel] === stack)) await deploy(operator, stack, file);

@@ -2,10 +2,10 @@ import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { StackSpec } from "../../../../src/api/index.ts";
 import { readComposeFiles } from "../../../../src/cli/compose/index.ts";
-import { keepsAnonymous } from "./replica-data.ts";
+import { isPath } from "./storage.ts";
 
 export interface FileMount {
-  /** A key of {@link volumes} or a host path. Empty for an anonymous volume. */
+  /** A key of {@link volumes}, an external volume or a host path. Empty for an anonymous volume. */
   readonly source: string;
   readonly target: string;
   readonly isReadOnly?: boolean;
@@ -32,7 +32,12 @@ export const volumes = { data: {}, other: {}, fixed: { name: "fixed" }, shared: 
 /** Converts a file to a deploy request with the CLI's translator. */
 export async function translate(stack: string, file: ComposeFile): Promise<StackSpec> {
   const services = Object.fromEntries(file.map((service) => [service.name, composeService(service)]));
-  const stdin = Readable.from([JSON.stringify({ services, volumes })]);
+  const external = file
+    .flatMap(({ mounts }) => mounts)
+    .filter(({ source }) => source !== "" && !isPath(source))
+    .map(({ source }) => [source, { external: true }]);
+  const declared = { ...Object.fromEntries(external), ...volumes };
+  const stdin = Readable.from([JSON.stringify({ services, volumes: declared })]);
   const environment = { cwd: () => "/not/there", env: {}, stdin };
   const { spec, errors } = await readComposeFiles(stack, { composeFile: ["-"] }, environment);
   assert.deepEqual(errors, []);
@@ -41,14 +46,12 @@ export async function translate(stack: string, file: ComposeFile): Promise<Stack
 
 function composeService(service: FileService) {
   const { repository, tag, command, setting, replicas, isStartFirst, constraints, mounts, optsIn } = service;
-  const isSingle = replicas !== "global" && replicas <= 1 && !isStartFirst;
-  const hasAnonymous = mounts.some(({ source }) => source === "");
   return {
     image: `${repository}:${tag}`,
     ...(command.length > 0 && { command }),
-    environment: [`SETTING=${setting}`, ...(isSingle && hasAnonymous ? [keepsAnonymous] : [])],
+    environment: [`SETTING=${setting}`],
     network_mode: "none",
-    volumes: mounts.map(mountText),
+    volumes: mounts.map(composeMount),
     deploy: {
       ...(replicas === "global" ? { mode: "global" } : { replicas }),
       placement: { constraints },
@@ -57,6 +60,12 @@ function composeService(service: FileService) {
     },
     ...(optsIn && { "x-weft-allow-multiple-writers": true }),
   };
+}
+
+function composeMount(mount: FileMount) {
+  const { source, target, isReadOnly = false } = mount;
+  if (!isPath(source)) return mountText(mount);
+  return { type: "bind", source, target, read_only: isReadOnly, bind: { create_host_path: true } };
 }
 
 function mountText({ source, target, isReadOnly }: FileMount): string {

@@ -5,11 +5,14 @@ import { ServiceRun } from "../../../../src/api/index.ts";
 import { programOf } from "../../../../src/containers/index.ts";
 import { commands, imageOf, repositories } from "./images.ts";
 import { type Step, signal, type WeightedSteps } from "./operator.ts";
-import { optedIn } from "./second-copies.ts";
-import { randomMount, withService } from "./service-steps.ts";
+import { mayRefuseRun } from "./refusals.ts";
+import { optedIn, writerOf } from "./second-copies.ts";
+import { cliVolumes, mountText, randomMount, withService } from "./service-steps.ts";
+import { hostPaths, isPath } from "./storage.ts";
 
 /** Runs a one-off command, and stays attached until a later step. */
-const runCommand = withService((operator, { Name }) => {
+const runCommand = withService((operator, spec) => {
+  const { Name, Container } = spec;
   const { site, dice } = operator;
   const optsIn = operator.usesFlag();
   const Args = dice.pick(commands);
@@ -17,6 +20,11 @@ const runCommand = withService((operator, { Name }) => {
   return operator.issue({
     kind: "service run",
     text: `${Name} [${Args}]${optsIn ? " (opt-in)" : ""}`,
+    images: [Container.Command.Image ?? ""],
+    mayRefuse() {
+      const command = { ...Container.Command, ...(Args.length > 0 && { Args: [...Args] }) };
+      return mayRefuseRun(site.oracle, spec, { ...writerOf(spec), command }, optsIn);
+    },
     async run() {
       const { Task } = await site.api.runService(Name, request, signal);
       const [session] = site.machines.flatMap(({ host }) => host.agent?.sessions.get(Task) ?? []);
@@ -38,10 +46,15 @@ const startForeign: Step = async (operator) => {
   const command = { Image: `${dice.pick(repositories)}:9`, Args: [...dice.pick(commands)], Env: [] };
   const mount = randomMount(operator);
   await operator.settle(); // no check can exclude a container that starts at the same moment as a task
-  operator.note(`start ${name} on ${machine.host.name}: ${command.Image} [${command.Args}] ${mount.Source}`);
+  operator.note(
+    `start ${name} on ${machine.host.name}: ${command.Image} [${command.Args}] ${mountText(mount)}`,
+  );
   const { mounts } = machine.start({ kind: "foreign", name, service: "", slot: 0, command }, [mount]);
   const program = programOf({ ...command, Rootfs: "" }, imageOf(command.Image));
-  const writer = { name, program, labels: {}, locations: mounts.map(({ directory }) => directory) };
+  const locations = mounts
+    .filter(({ source, isWritable }) => isWritable && source !== "")
+    .map(({ source, directory }) => (isPath(source) ? source : directory));
+  const writer = { name, program, labels: {}, locations };
   const { foreign } = machine.host.containers;
   foreign.add(writer);
   operator.outsiders.push({
@@ -51,6 +64,18 @@ const startForeign: Step = async (operator) => {
       machine.remove(name);
     },
   });
+};
+
+/** Leaves data or an empty directory on a host, as an earlier installation or a copy by hand would. */
+export const leaveFiles: Step = async (operator) => {
+  const { site, dice } = operator;
+  const machine = dice.pick(site.machines);
+  const source = dice.pick([...hostPaths, ...cliVolumes]);
+  const isEmpty = dice.oneIn(3);
+  await operator.settle(); // no check can find files that arrive while a task starts
+  operator.note(`${isEmpty ? "create" : "fill"} ${source} on ${machine.name}`);
+  if (isEmpty) machine.create(source);
+  else machine.fill(source);
 };
 
 const endOutsider: Step = async (operator) => {
@@ -80,6 +105,7 @@ export const crashTask: Step = async (operator) => {
 export const containerSteps: WeightedSteps = [
   [4, runCommand],
   [2, startForeign],
+  [1, leaveFiles],
   [4, endOutsider],
   [2, crashTask],
 ];

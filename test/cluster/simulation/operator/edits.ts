@@ -1,6 +1,7 @@
 import { type FileMount, type FileService, volumes } from "./compose-file.ts";
 import { commands, repositories, targets } from "./images.ts";
 import type { Operator } from "./operator.ts";
+import { hostPaths, scratchPaths } from "./storage.ts";
 
 type Edit = (service: FileService, operator: Operator) => Partial<FileService>;
 
@@ -8,8 +9,13 @@ export function randomConstraints({ dice, site }: Operator): readonly string[] {
   return dice.oneIn(2) ? [] : [`node.hostname${dice.pick(["==", "==", "!="])}${dice.pick(site.hostnames)}`];
 }
 
-function randomSource({ dice, site }: Operator): string {
-  return dice.pick(["data", "data", "", "", dice.pick(site.hostPaths), ...Object.keys(volumes)]);
+export function randomPath({ dice }: Operator): string {
+  return dice.oneIn(8) ? dice.pick(scratchPaths) : dice.pick([hostPaths[0], ...hostPaths]);
+}
+
+function randomSource(operator: Operator): string {
+  const { dice } = operator;
+  return dice.oneIn(3) ? randomPath(operator) : dice.pick(["data", "data", "", ...Object.keys(volumes)]);
 }
 
 export function newService(name: string, operator: Operator): FileService {
@@ -23,7 +29,9 @@ export function newService(name: string, operator: Operator): FileService {
     replicas: dice.oneIn(4) ? dice.pick([0, 2, 2, "global"] as const) : 1,
     isStartFirst: dice.oneIn(10),
     constraints: dice.oneIn(2) ? randomConstraints(operator) : [],
-    mounts: [{ source: randomSource(operator), target: dice.pick(targets) }],
+    mounts: dice.oneIn(8)
+      ? []
+      : [{ source: randomSource(operator), target: dice.pick(targets), isReadOnly: dice.oneIn(8) }],
     optsIn: false,
   };
 }
@@ -39,7 +47,7 @@ function editMount(change: (mount: FileMount, operator: Operator) => Partial<Fil
 }
 
 const addMount: Edit = ({ mounts }, operator) => {
-  const target = targets.find((one) => !mounts.some((mount) => mount.target === one));
+  const target = operator.dice.any(targets.filter((one) => !mounts.some((mount) => mount.target === one)));
   return target === undefined ? {} : { mounts: [...mounts, { source: randomSource(operator), target }] };
 };
 const changeSource = editMount((_, operator) => ({ source: randomSource(operator) }));
@@ -54,6 +62,7 @@ export const harmlessEdits: readonly Edit[] = [
 export const edits: readonly Edit[] = [
   ...harmlessEdits,
   (_, { dice }) => ({ command: dice.pick(commands) }),
+  (_, { dice }) => ({ repository: dice.pick(repositories) }),
   changeReplicas,
   changeReplicas,
   ({ replicas }) => ({ replicas: replicas === "global" ? 1 : "global" }),

@@ -3,17 +3,35 @@ import type { TaskContainer } from "../../../../src/api/index.ts";
 import type { ImageConfig } from "../../../../src/services/model/protocol.ts";
 
 /** The part of a container's configuration that decides what it runs. */
-export type Invocation = Pick<TaskContainer["Command"], "Image" | "Entrypoint" | "Args">;
+export type Invocation = Pick<TaskContainer["Command"], "Image" | "Args">;
 
 const images = new Map<string, ImageConfig>([
   ["postgres", { Entrypoint: ["entrypoint.sh"], Cmd: ["serve"], Volumes: ["/data"] }],
+  // Derived from postgres, so it runs the same program.
+  ["postgis", { Entrypoint: ["entrypoint.sh"], Cmd: ["serve"], Volumes: ["/data"] }],
+  ["notes", { Entrypoint: ["notes"], Cmd: ["serve", "--port", "80"], Volumes: ["/数据"] }],
   ["uploader", { Entrypoint: [], Cmd: ["serve"], Volumes: [] }],
 ]);
 
-export const repositories = ["postgres", "postgres", "uploader"] as const;
-/** The images' default command, implicitly and spelled out, and a different one. */
-export const commands: readonly (readonly string[])[] = [[], [], ["serve"], ["backup"]];
-export const targets = ["/data", "/data", "/files"] as const;
+/** Each command, with the program that it runs. The images' default program is `serve`. */
+const programs = new Map([
+  ["", "serve"],
+  ["serve", "serve"],
+  ["serve -c port=5433", "serve"],
+  ["-c port=5433", "serve"], // an entrypoint passes options on to the default command
+  ["serve --name=zoë", "serve"],
+  ["serve --save 60 1", "serve"],
+  ["serve jobs", "serve jobs"],
+  ["backup", "backup"],
+]);
+
+export const repositories = ["postgres", "postgres", "postgis", "notes", "uploader", "uploader"] as const;
+export const commands: readonly (readonly string[])[] = [
+  [],
+  ...programs.keys().map((command) => command.split(" ").filter((word) => word !== "")),
+];
+/** The last two differ only in characters that a volume's name can't have. */
+export const targets = ["/data", "/data", "/data", "/files", "/données", "/数据", "/文件"] as const;
 
 export function repositoryOf(reference = ""): string {
   return reference.replace(/[:@].*/, "").replace(/.*\//, "");
@@ -23,9 +41,12 @@ export function imageOf(reference: string | undefined): ImageConfig {
   return images.get(repositoryOf(reference)) ?? assert.fail(`unknown image ${reference}`);
 }
 
-/** Returns the repository with the effective entrypoint and command, which are equal for a second copy. */
-export function programOf({ Image, Entrypoint, Args }: Invocation): string {
-  const image = imageOf(Image);
-  const args = Args.length > 0 || Entrypoint !== undefined ? Args : image.Cmd;
-  return [repositoryOf(Image), ...(Entrypoint ?? image.Entrypoint), ...args].join(" ");
+export function isImageVolume({ Image }: Invocation, target: string): boolean {
+  return imageOf(Image).Volumes.includes(target);
+}
+
+/** Returns a text that is equal for two copies of a program, whatever their images and options. */
+export function programOf({ Image, Args }: Invocation): string {
+  const program = programs.get(Args.join(" ")) ?? assert.fail(`unknown command ${Args}`);
+  return [...imageOf(Image).Entrypoint, program].join(" ");
 }

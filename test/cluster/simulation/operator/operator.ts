@@ -3,10 +3,11 @@ import type { ServiceSpec } from "../../../../src/api/index.ts";
 import { isWeftError, type WeftError } from "../../../../src/core/index.ts";
 import type { Dice } from "../schedules/dice.ts";
 import type { ComposeFile } from "./compose-file.ts";
-import { type Invocation, programOf } from "./images.ts";
+import { onDisk } from "./host-disks.ts";
 import type { CommandKind, Outcomes } from "./outcomes.ts";
-import { writableMounts } from "./second-copies.ts";
+import { sharingOf, writerOf } from "./second-copies.ts";
 import type { Site } from "./site.ts";
+import { namedMounts } from "./specs.ts";
 
 export type Step = (operator: Operator) => Promise<void>;
 /** Steps with their relative frequencies. */
@@ -20,6 +21,10 @@ export interface Command {
   readonly run: () => Promise<unknown>;
   /** Must fail exactly when `run` does, and change nothing. */
   readonly dryRun?: () => Promise<unknown>;
+  /** Whether a rule allows a refusal. Only called while all services have converged. Default: never. */
+  readonly mayRefuse?: (refusal: WeftError) => boolean;
+  /** The images of the services that the command defines. */
+  readonly images?: readonly string[];
   /** The services for which the command is routine. If they are healthy, it must succeed and converge. */
   readonly harmlessTo?: readonly string[] | undefined;
 }
@@ -27,6 +32,11 @@ export interface Command {
 export interface Backup {
   readonly bytes: Uint8Array;
   readonly specs: readonly ServiceSpec[];
+}
+
+interface Answer {
+  readonly result?: unknown;
+  readonly refusal?: WeftError;
 }
 
 export const signal: AbortSignal = new AbortController().signal;
@@ -74,30 +84,49 @@ export class Operator {
   }
 
   /** Returns whether weft accepted the command. */
-  async issue({ kind, text, run, dryRun, harmlessTo }: Command): Promise<boolean> {
+  async issue(command: Command): Promise<boolean> {
+    const { kind, text, run, dryRun, mayRefuse = () => false, images, harmlessTo } = command;
+    const { site } = this;
     this.note(`${kind} ${text}`);
     const isRoutine = harmlessTo !== undefined && (await this.areHealthy(harmlessTo));
-    const wasSettled = this.#isSettled;
-    const state = async () => [await this.site.specs(), wasSettled && this.site.placement()];
+    const wasSettled = this.#isSettled && site.machines.every(({ host }) => host.isUp);
+    const state = async () => ({ specs: await site.specs(), placement: wasSettled && site.placement() });
     const before = await state();
-    const predicted = dryRun && (await this.#refusalOf(dryRun));
-    if (dryRun) assert.deepEqual(await state(), before, "side effect: the dry run changed something");
+    site.oracle.begin(before.specs.map(({ Spec }) => Spec));
 
-    const refusal = await this.#refusalOf(run);
+    // The answer must be the same whether the nodes have the images or not.
+    const variesCache = wasSettled && images !== undefined;
+    const varyCache = (isCached: boolean) => {
+      if (variesCache) site.setImageCaches(isCached ? images : []);
+    };
+    const isCached = this.dice.oneIn(2);
+    varyCache(!isCached);
+    const otherPrediction = dryRun && (await this.#answerTo(dryRun));
+    varyCache(isCached);
+    const predicted = dryRun && (await this.#answerTo(dryRun));
+    if (dryRun) assert.deepEqual(await state(), before, "side effect: the dry run changed something");
+    if (wasSettled) assertSameAnswer(predicted, otherPrediction);
+
+    const answer = await this.#answerTo(run);
+    const { refusal } = answer;
     this.#outcomes.add(kind, refusal === undefined ? "accepted" : "refused");
     if (refusal !== undefined) this.note(`  refused: ${refusal.message}`);
-    if (dryRun && wasSettled)
-      assert.equal(predicted?.code, refusal?.code, "side effect: the dry run disagrees");
+    if (predicted && wasSettled)
+      assert.equal(predicted.refusal?.code, refusal?.code, "side effect: the dry run disagrees");
     if (refusal !== undefined) {
-      assert.ok(!isRoutine, "harmless command: it was refused");
-      await this.site.pass(300);
+      // A restored spec may lack the latest data.
+      assert.ok(!isRoutine || site.oracle.wasRestored, "harmless command: it was refused");
+      assert.ok(!wasSettled || mayRefuse(refusal), "needless refusal: no rule justifies it");
+      varyCache(!isCached);
+      if (variesCache && !dryRun) assertSameAnswer(answer, await this.#answerTo(run));
+      await site.pass(300);
       assert.deepEqual(await state(), before, "side effect: the refused command changed something");
       return false;
     }
     // A restore may leave replicas waiting, and the managers can't foresee what an outsider will block.
     const mustConverge = wasSettled && this.outsiders.length === 0 && kind !== "cluster restore";
     if (isRoutine) await this.expectConvergence(harmlessTo);
-    else if ((await this.wait()) && mustConverge && !(await this.#hasKnownLateRefusal()))
+    else if ((await this.wait()) && mustConverge && !this.#hasKnownLateRefusal())
       assert.ok(this.#isSettled, "late refusal: an accepted command did not converge");
     return true;
   }
@@ -133,49 +162,41 @@ export class Operator {
   async areHealthy(names: readonly string[]): Promise<boolean> {
     if (!this.#isSettled) await this.settle();
     const services = await this.site.services();
-    const stuck = services
-      .filter((service) => !this.site.hasConverged(service))
-      .map(({ Spec }) => ({
-        command: Spec.Container.Command,
-        sources: writableMounts(Spec).map(({ Source }) => Source),
-      }));
-    const containers = this.site.running
-      .filter(({ kind }) => kind !== "task")
-      .map(({ command, mounts }) => ({ command, sources: mounts.map(({ source }) => source) }));
-    const hasRival = (spec: ServiceSpec) =>
-      [...stuck, ...containers].some(
-        ({ command, sources }) =>
-          programOf(command) === programOf(spec.Container.Command) &&
-          writableMounts(spec).some(({ Source }) => sources.includes(Source)),
-      );
+    const rivals = [
+      ...services.filter((service) => !this.site.hasConverged(service)).map(({ Spec }) => writerOf(Spec)),
+      ...this.site.running.filter(({ kind }) => kind !== "task"),
+    ];
+    const hasRival = (spec: ServiceSpec) => rivals.some((one) => sharingOf(writerOf(spec), one).length > 0);
     return services
       .filter(({ Spec }) => names.includes(Spec.Name))
       .every((service) => this.site.hasConverged(service) && !hasRival(service.Spec));
   }
 
-  /** Two rare cases are refused only by the node, after the command has been accepted. Neither risks any data. */
-  async #hasKnownLateRefusal(): Promise<boolean> {
-    const specs = (await this.site.services()).map(({ Spec }) => Spec);
-    const isGlobalOnOldCopy = ({ Mode, Container }: ServiceSpec) =>
-      Mode === "global" && Container.Command.Mounts.some(({ Source }) => this.site.oracle.hasOldCopy(Source));
-    // Until a node has the image, the managers can't tell that a spelled-out command is the default one.
-    const commands = specs
-      .filter((spec) => writableMounts(spec).length > 0)
-      .map(({ Container }) => Container.Command);
-    const isHiddenCopy = (one: Invocation) =>
-      commands.some((other) => programOf(one) === programOf(other) && one.Args.length !== other.Args.length);
-    return specs.some(isGlobalOnOldCopy) || commands.some(isHiddenCopy);
+  /** Only the node refuses to start a global service on an old copy of a volume. That risks no data. */
+  #hasKnownLateRefusal(): boolean {
+    const { oracle } = this.site;
+    return oracle.services
+      .filter(({ Mode }) => Mode === "global")
+      .flatMap((spec) => [...namedMounts(spec).map(({ source }) => source), ...oracle.anonymousOf(spec)])
+      .some((source) => oracle.copies.hasOldCopy(source));
   }
 
-  async #refusalOf(request: () => Promise<unknown>): Promise<WeftError | undefined> {
+  async #answerTo(request: () => Promise<unknown>): Promise<Answer> {
+    const { site } = this;
     try {
-      await this.site.cluster.during(request());
-      return undefined;
+      return { result: await site.cluster.during(onDisk(site.machine(site.manager.name).disk, request)) };
     } catch (error) {
       if (!isWeftError(error) || error.code === "INTERNAL") throw error;
-      return error;
+      return { refusal: error };
     } finally {
-      this.site.oracle.check();
+      site.oracle.check();
     }
   }
+}
+
+function assertSameAnswer(one: Answer | undefined, other: Answer | undefined): void {
+  const [first, second] = [one, other].map((answer) =>
+    JSON.stringify(answer?.refusal?.code ?? answer?.result),
+  );
+  assert.ok(first === second, `image cache: the answer depends on it\n    ${first}\n    ${second}`);
 }

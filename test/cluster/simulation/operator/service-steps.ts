@@ -1,14 +1,13 @@
 import { Mount, ServiceSpec } from "../../../../src/api/index.ts";
 import { stackLabel } from "../../../../src/core/index.ts";
-import { newService, randomConstraints } from "./edits.ts";
+import { newService, randomConstraints, randomPath } from "./edits.ts";
 import { commands, repositoryOf, targets } from "./images.ts";
 import type { Operator, Step, WeightedSteps } from "./operator.ts";
 import type { CommandKind } from "./outcomes.ts";
+import { mayRefuseChange } from "./refusals.ts";
+import { type Change, mounts } from "./specs.ts";
 
-type Change = (
-  spec: ServiceSpec,
-  operator: Operator,
-) => { readonly text: string; readonly spec: ServiceSpec };
+type Edit = (spec: ServiceSpec, operator: Operator) => { readonly text: string; readonly spec: ServiceSpec };
 
 /** Makes a step that acts on a random service, if there is one. */
 export function withService(step: (operator: Operator, spec: ServiceSpec) => Promise<unknown>): Step {
@@ -18,21 +17,29 @@ export function withService(step: (operator: Operator, spec: ServiceSpec) => Pro
   };
 }
 
-/** Returns a mount for the command line, which may name a stack's volume. */
-export function randomMount({ dice, site }: Operator): Mount {
-  const Target = dice.pick(targets);
-  if (dice.oneIn(6)) return Mount.parse({ Type: "bind", Source: dice.pick(site.hostPaths), Target });
-  return Mount.parse({ Type: "volume", Source: dice.pick(["shared", "fixed", "solo", "app_data"]), Target });
+/** The volumes that the command line names. Stacks use some of them too. */
+export const cliVolumes = ["shared", "fixed", "solo", "app_data"] as const;
+
+export function randomMount(operator: Operator): Mount {
+  const { dice } = operator;
+  const mount = { Target: dice.pick(targets), ReadOnly: dice.oneIn(6) };
+  return Mount.parse(
+    dice.oneIn(3)
+      ? { ...mount, Type: "bind", Source: randomPath(operator), CreateSource: true }
+      : { ...mount, Type: "volume", Source: dice.pick(cliVolumes) },
+  );
 }
 
-/** Returns the other services in the same stack. Services without a stack count as one stack. */
-async function neighborsOf(
-  { site }: Operator,
-  { Name, Labels }: ServiceSpec,
-): Promise<readonly ServiceSpec[]> {
-  return (await site.services())
-    .map(({ Spec }) => Spec)
-    .filter((other) => other.Name !== Name && other.Labels[stackLabel] === Labels[stackLabel]);
+export function mountText({ Source, Target, ReadOnly }: Mount): string {
+  return `${Source}:${Target}${ReadOnly ? ":ro" : ""}`;
+}
+
+function changeOf(kind: Change["kind"], spec: ServiceSpec, isForced: boolean): Change {
+  return { kind, specs: [spec], pruned: [], isForced };
+}
+
+function imagesOf(...specs: readonly ServiceSpec[]): readonly string[] {
+  return specs.flatMap(({ Container }) => Container.Command.Image ?? []);
 }
 
 const createService: Step = async (operator) => {
@@ -52,21 +59,17 @@ const createService: Step = async (operator) => {
     Restart: { Delay: 0.1 },
     ...(optsIn && { AllowMultipleWriters: true }),
   });
-  const settings = [
-    repository,
-    ...command,
-    `replicas=${replicas}`,
-    `${mount.Source}:${mount.Target}`,
-    ...constraints,
-  ];
+  const settings = [repository, ...command, `replicas=${replicas}`, mountText(mount), ...constraints];
+  const change = changeOf("file", spec, isForced);
   await operator.issue({
     kind: "service create",
     text: `${name} ${settings.join(" ")} ${spec.Update.Order}${flagText(isForced, optsIn)}`,
+    images: imagesOf(spec),
+    mayRefuse: () =>
+      site.oracle.services.some(({ Name }) => Name === name) || mayRefuseChange(site.oracle, change),
     async run() {
-      const existing = site.oracle.existingData(site.hostPaths);
       await site.api.createService({ ...spec, ...(isForced && { AbandonData: true }) });
-      site.oracle.stated([spec], await neighborsOf(operator, spec), existing);
-      if (isForced) site.oracle.data.forced(spec);
+      site.oracle.accepted(change);
     },
   });
 };
@@ -76,37 +79,27 @@ function flagText(isForced: boolean, optsIn = false): string {
 }
 
 /** Tells the oracle about an accepted change to an existing service. */
-async function recordChange(operator: Operator, name: string, isForced: boolean): Promise<void> {
-  const { oracle, api } = operator.site;
-  const { Spec } = await api.service(name);
-  oracle.changed(Spec, await neighborsOf(operator, Spec));
-  if (isForced) oracle.data.forced(Spec);
-  operator.matchingFile.delete(Spec.Labels[stackLabel] ?? "");
+function recordChange(operator: Operator, change: Change): void {
+  operator.site.oracle.accepted(change);
+  for (const { Labels } of change.specs) operator.matchingFile.delete(Labels[stackLabel] ?? "");
 }
 
-async function update(
-  operator: Operator,
-  kind: CommandKind,
-  name: string,
-  change: Change,
-  isHarmless = false,
-) {
-  const { api } = operator.site;
+async function update(operator: Operator, kind: CommandKind, name: string, edit: Edit, isHarmless = false) {
+  const { api, oracle } = operator.site;
   const { Spec, Version } = await api.service(name);
-  const { text, spec } = change(Spec, operator);
+  const { text, spec } = edit(Spec, operator);
   const [isForced, optsIn] = isHarmless ? [false, false] : [operator.usesFlag(), operator.usesFlag()];
-  const request = {
-    ...spec,
-    ...(isForced && { AbandonData: true }),
-    ...(optsIn && { AllowMultipleWriters: true }),
-  };
+  const wanted = { ...spec, ...(optsIn && { AllowMultipleWriters: true }) };
+  const change = changeOf("update", wanted, isForced);
   return operator.issue({
     kind,
     text: `${name} ${text}${flagText(isForced, optsIn)}`,
     harmlessTo: isHarmless ? [name] : undefined,
+    images: imagesOf(spec),
+    mayRefuse: () => mayRefuseChange(oracle, change),
     async run() {
-      await api.updateService(name, request, Version);
-      await recordChange(operator, name, isForced);
+      await api.updateService(name, { ...wanted, ...(isForced && { AbandonData: true }) }, Version);
+      recordChange(operator, change);
     },
   });
 }
@@ -116,7 +109,7 @@ function withCommand(spec: ServiceSpec, fields: Partial<ServiceSpec["Container"]
 }
 
 const scaleTo =
-  (Replicas: number): Change =>
+  (Replicas: number): Edit =>
   (spec) => ({ text: `to ${Replicas}`, spec: { ...spec, Replicas } });
 
 /** Scales the replicated services that mount a volume to 0, and returns a function that scales them back. */
@@ -124,8 +117,7 @@ export async function stopUsersOf(operator: Operator, volume: string): Promise<(
   const users = (await operator.site.services())
     .map(({ Spec }) => Spec)
     .filter(
-      ({ Mode, Container }) =>
-        Mode === "replicated" && Container.Command.Mounts.some(({ Source }) => Source === volume),
+      (spec) => spec.Mode === "replicated" && (mounts(spec, volume) || volume.startsWith(`${spec.Name}.`)),
     );
   for (const { Name } of users) await update(operator, "service scale", Name, scaleTo(0));
   return async () => {
@@ -133,7 +125,7 @@ export async function stopUsersOf(operator: Operator, volume: string): Promise<(
   };
 }
 
-const harmlessChanges: readonly Change[] = [
+const harmlessChanges: readonly Edit[] = [
   (spec, operator) => {
     const variable = `${operator.newName("VAR")}=1`;
     return { text: variable, spec: withCommand(spec, { Env: [...spec.Container.Command.Env, variable] }) };
@@ -144,16 +136,16 @@ const harmlessChanges: readonly Change[] = [
   },
 ];
 
-const replaceMount: Change = (spec, operator) => {
+const replaceMount: Edit = (spec, operator) => {
   const mount = randomMount(operator);
   const others = spec.Container.Command.Mounts.filter(({ Target }) => Target !== mount.Target);
   return {
-    text: `mount ${mount.Source}:${mount.Target}`,
+    text: `mount ${mountText(mount)}`,
     spec: withCommand(spec, { Mounts: [...others, mount] }),
   };
 };
 
-const changes: readonly Change[] = [
+const changes: readonly Edit[] = [
   replaceMount,
   replaceMount,
   (spec) => ({ text: "no mounts", spec: withCommand(spec, { Mounts: [] }) }),
@@ -184,33 +176,45 @@ const scale = withService(async (operator, { Name, Mode }) => {
 const scaleToZeroAndBack = withService(async (operator, { Name, Mode, Replicas }) => {
   if (Mode !== "replicated") return;
   const isHealthy = await operator.areHealthy([Name]);
-  for (const count of [0, Replicas]) await update(operator, "service scale", Name, scaleTo(count), isHealthy);
+  await update(operator, "service scale", Name, scaleTo(0), isHealthy);
+  await update(operator, "service scale", Name, scaleTo(Replicas));
 });
 
-const restart = withService((operator, { Name }) => {
+const restart = withService((operator, spec) => {
+  const { api, oracle } = operator.site;
   const abandonData = operator.usesFlag();
+  const change = changeOf("restart", spec, abandonData);
   return operator.issue({
     kind: "service restart",
-    text: `${Name}${flagText(abandonData)}`,
-    harmlessTo: [Name],
+    text: `${spec.Name}${flagText(abandonData)}`,
+    harmlessTo: [spec.Name],
+    images: imagesOf(spec),
+    mayRefuse: () => mayRefuseChange(oracle, change),
     async run() {
-      await operator.site.api.restartService(Name, { abandonData });
-      if (abandonData) operator.site.oracle.data.forced((await operator.site.api.service(Name)).Spec);
+      await api.restartService(spec.Name, { abandonData });
+      oracle.accepted(change);
     },
   });
 });
 
 const rollBack: Step = async (operator) => {
+  const { api, oracle } = operator.site;
   const updated = (await operator.site.services()).filter(({ Version }) => Version > 1);
   const Name = operator.dice.any(updated)?.Spec.Name;
   if (Name === undefined) return;
   const abandonData = operator.usesFlag();
+  // The API doesn't say which spec a rollback would return to.
+  const earlier = oracle.history.filter((spec) => spec.Name === Name);
   await operator.issue({
     kind: "service rollback",
     text: `${Name}${flagText(abandonData)}`,
+    images: imagesOf(...earlier),
+    mayRefuse: ({ code }) =>
+      code === "INVALID_REQUEST" ||
+      earlier.some((spec) => mayRefuseChange(oracle, changeOf("rollback", spec, abandonData))),
     async run() {
-      await operator.site.api.rollbackService(Name, { abandonData });
-      await recordChange(operator, Name, abandonData);
+      await api.rollbackService(Name, { abandonData });
+      recordChange(operator, changeOf("rollback", (await api.service(Name)).Spec, abandonData));
     },
   });
 };

@@ -1,20 +1,19 @@
+import { dirname } from "node:path";
 import { type ComposeFile, describeService, translate } from "./compose-file.ts";
 import { edits, harmlessEdits, newService } from "./edits.ts";
 import { type Operator, type Step, signal, type WeightedSteps } from "./operator.ts";
+import { mayRefuseChange } from "./refusals.ts";
+import { type Change, namedMounts, stackOf } from "./specs.ts";
+import { isPath } from "./storage.ts";
 
 const stacks = ["app", "app", "shop"] as const;
 const maxServices = 3;
-
-interface DeployOptions {
-  readonly rename?: { readonly from: string; readonly to: string };
-  readonly isHarmless?: boolean;
-}
 
 export async function deploy(
   operator: Operator,
   stack: string,
   file: ComposeFile,
-  { rename, isHarmless = false }: DeployOptions = {},
+  { isHarmless = false } = {},
 ): Promise<void> {
   const { site, dice } = operator;
   const { oracle } = site;
@@ -22,25 +21,21 @@ export async function deploy(
   const isForced = !isHarmless && operator.usesFlag();
   const request = { ...(await translate(stack, file)), Prune, ...(isForced && { AbandonData: true }) };
   const names = request.Services.map(({ Name }) => Name);
-  const deployed = (await site.services()).map(({ Spec }) => Spec.Name);
+  const pruned = (await site.services())
+    .map(({ Spec }) => Spec)
+    .filter((spec) => Prune && stackOf(spec) === stack && !names.includes(spec.Name))
+    .map(({ Name }) => Name);
+  const change: Change = { kind: "file", specs: request.Services, pruned, isForced };
   const isAccepted = await operator.issue({
     kind: "stack deploy",
     text: `${stack}${Prune ? " --prune" : ""}${isForced ? " (forced)" : ""}: ${file.map(describeService).join(", ")}`,
     harmlessTo: isHarmless && operator.matchingFile.has(stack) ? names : undefined,
     dryRun: () => site.api.deployStack(stack, { ...request, DryRun: true }),
+    images: file.map(({ repository, tag }) => `${repository}:${tag}`),
+    mayRefuse: () => mayRefuseChange(oracle, change),
     async run() {
-      const existing = oracle.existingData(site.hostPaths);
       await site.api.deployStack(stack, request);
-      const specs = request.Services;
-      const remaining = (await site.services()).map(({ Spec }) => Spec.Name);
-      oracle.stated(specs, [], existing);
-      if (rename !== undefined && deployed.includes(`${stack}_${rename.from}`))
-        oracle.data.renamed(`${stack}_${rename.from}`, `${stack}_${rename.to}`, Prune);
-      // After `stack rm` or a restore, a file can also replace a service that it was not edited from.
-      const isGone = (name: string) => name.startsWith(`${stack}_`) && !remaining.includes(name);
-      for (const spec of specs.filter(({ Name }) => !deployed.includes(Name)))
-        for (const old of oracle.data.predecessorsOf(spec, isGone)) oracle.data.renamed(old, spec.Name, true);
-      if (isForced) for (const spec of specs) oracle.data.forced(spec);
+      oracle.accepted(change);
     },
   });
   if (!isAccepted) return;
@@ -102,10 +97,20 @@ const removeService = withFile(async (operator, stack, file) => {
 });
 
 const renameService = withFile((operator, stack, file) => {
-  const rename = { from: operator.dice.pick(file).name, to: operator.newName("renamed") };
-  const renamed = file.map((one) => (one.name === rename.from ? { ...one, name: rename.to } : one));
-  return deploy(operator, stack, operator.dice.oneIn(3) ? edited(operator, renamed) : renamed, { rename });
+  const [chosen, name] = [operator.dice.pick(file), operator.newName("renamed")];
+  const renamed = file.map((one) => (one === chosen ? { ...one, name } : one));
+  return deploy(operator, stack, operator.dice.oneIn(3) ? edited(operator, renamed) : renamed);
 });
+
+/** Deploys another stack that reads a service's storage, as a backup job or a web server would. */
+const deployReader: Step = async (operator) => {
+  const { site, dice } = operator;
+  const mount = dice.any((await site.services()).flatMap(({ Spec }) => namedMounts(Spec)));
+  if (mount === undefined) return;
+  const source = isPath(mount.source) && dice.oneIn(3) ? dirname(mount.source) : mount.source;
+  const mounts = [{ source: source === "/srv" ? mount.source : source, target: "/files", isReadOnly: true }];
+  await deploy(operator, "audit", [{ ...newService("reader", operator), repository: "uploader", mounts }]);
+};
 
 const removeStack = withFile(async (operator, stack) => {
   operator.matchingFile.delete(stack);
@@ -113,6 +118,7 @@ const removeStack = withFile(async (operator, stack) => {
     kind: "stack rm",
     text: stack,
     run: () => operator.site.api.removeStack(stack, signal),
+    mayRefuse: () => !operator.site.oracle.services.some((spec) => stackOf(spec) === stack),
   });
 });
 
@@ -121,6 +127,7 @@ export const stackSteps: WeightedSteps = [
   [10, deployEdit],
   [4, deployHarmlessEdit],
   [2, deployUnderAnotherName],
+  [3, deployReader],
   [2, addService],
   [1, removeService],
   [3, renameService],

@@ -4,7 +4,6 @@ import type { AttachedProcess } from "../../../../src/core/index.ts";
 import type { ExecutorContainer } from "../../../../src/services/agent/executor.ts";
 import { type FilledTask, serviceNameOf } from "../../../../src/services/index.ts";
 import { MemoryExecutor, type MemoryExecutorInit } from "../memory-executor.ts";
-import { imageOf } from "./images.ts";
 import type { Machine } from "./machine.ts";
 
 /** Longer than it takes to start a task, so that a replacement that doesn't wait overlaps the old task. */
@@ -21,9 +20,8 @@ export class WritingExecutor extends MemoryExecutor {
     this.#init = init;
   }
 
-  /** Until a host has pulled an image, it doesn't know the image's command or volumes. */
   override async pull(image: string): Promise<void> {
-    this.#init.containers.images.set(image.replace(/@.*/, ""), imageOf(image));
+    this.#machine.pull(image);
   }
 
   override async usersOf(volume: string): Promise<readonly string[]> {
