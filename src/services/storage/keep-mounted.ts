@@ -27,16 +27,28 @@ function hasLeftFile({ facts: { file } }: Check, { service, stack }: StorageUser
 }
 
 function checkReplica(check: Check, service: Service, record: StorageRecord, user: StorageUser): void {
-  const { Replicas, Container } = service.spec;
+  const { Replicas } = service.spec;
   const isStopped = Replicas === 0 || user.slot > Replicas;
   if (isStopped && !check.facts.abandonsData) return; // it is checked when it starts again
-  const isNewImage = Container.Command.Image !== check.previous(service)?.spec.Container.Command.Image;
-  const needsImage = isAnonymous(record, user) && isNewImage;
-  const declared = needsImage ? check.requireImage(service)?.Volumes : undefined;
-  if (!mountsCopy(service, record, user, declared))
+  if (!isStillMounted(check, service, record, user))
     leave(check, record, user, isSubstituted(check, record, user));
   else if (!isAnonymous(record, user) && !isStillStorage(service, record, user)) forget(check, record, user);
   else if (check.facts.abandonsData && isNoLongerShared(check, record)) forget(check, record, user);
+}
+
+/** An anonymous volume that the service doesn't ask for stays mounted only if its image declares the path. */
+function isStillMounted(check: Check, service: Service, record: StorageRecord, user: StorageUser): boolean {
+  if (mountsCopy(service, record, user, [])) return true;
+  if (!isAnonymous(record, user)) return false;
+  // The image is known to declare it if it has been doing so, which keeps a registry outage from blocking a restart.
+  const previous = check.previous(service);
+  const wasDeclared =
+    previous !== undefined &&
+    previous.spec.Container.Command.Image === service.spec.Container.Command.Image &&
+    user.slot <= previous.spec.Replicas &&
+    !mountsCopy(previous, record, user, []);
+  const image = wasDeclared ? check.imageOf(service) : check.requireImage(service);
+  return mountsCopy(service, record, user, image?.Volumes);
 }
 
 /** The nodes refuse to start a task on the empty directory that an unmounted network file system leaves. */

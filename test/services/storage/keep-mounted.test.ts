@@ -39,6 +39,11 @@ const anonymous: Step = (world) => {
 };
 const leavesAnonymous = /leave behind volume app_db.anonymous.data on host1/;
 const web = { Image: "web" };
+/** Like `anonymous`, but only the file asks for the volume. */
+const declaredAnonymous: Step = (world) => {
+  world.fillsAnonymous = true;
+  return deploy({ ...web, ...mounting(owned("")), ...on(1) })(world);
+};
 const leavesData = /leave behind volume data on host1 \(mounted at \/data/;
 const leavesNew = /leave behind volume new on host1/;
 const leavesPath = /leave behind directory \/srv\/data on host1/;
@@ -162,6 +167,17 @@ testCases({
     /image private is on no node/,
     anonymous,
     deploy({ ...mounting(), Image: "private" }),
+  ],
+  "removing an anonymous volume that the image doesn't declare": [
+    leavesAnonymous,
+    declaredAnonymous,
+    deploy({ ...web, ...mounting() }),
+  ],
+  "scaling up after removing an anonymous volume": [
+    leavesAnonymous,
+    declaredAnonymous,
+    deploy({ ...web, ...mounting(), Replicas: 0 }),
+    (world) => world.update("app_db", { Replicas: 1 }),
   ],
   "a named volume over an anonymous one": [leavesAnonymous, anonymous, deploy()],
   "a tmpfs over an anonymous volume": [
