@@ -127,7 +127,11 @@ export function keepsVolumes(spec: ServiceSpec): boolean {
 export function slotVolume(service: string, slot: number, target: string): string {
   const path = resolve("/", target)
     .slice(1)
-    .replace(/[^\w.]/g, (char) => (char === "/" ? "-" : "--"));
+    .replace(/[^\w.]/g, (char) => {
+      if (char === "/") return "-";
+      // Two paths may have no ASCII characters to tell them apart.
+      return char < "\x80" ? "--" : `--${char.charCodeAt(0).toString(16).padStart(4, "0")}`;
+    });
   return `${service}${slot > 1 ? `.${slot}` : ""}.anonymous.${path}`;
 }
 
