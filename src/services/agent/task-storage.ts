@@ -2,6 +2,7 @@
 
 import { opendirSync, statSync } from "node:fs";
 import { opendir, stat } from "node:fs/promises";
+import { join } from "node:path";
 import type { Mount } from "../../api/index.ts";
 import type { NodeRecords } from "../../cluster/index.ts";
 import { isOnNetworkFileSystem, programsOf, type WriterGuard } from "../../containers/index.ts";
@@ -210,14 +211,27 @@ export function contentOf({
   }
 }
 
-/** Describes what is at a host path. Returns undefined if the path does not exist. */
+/** Bounds the search of a host directory that has only subdirectories. */
+const maxSearchedDirectories = 256;
+
+/**
+ * Describes what is at a host path. Returns undefined if the path does not exist. Empty subdirectories are not data,
+ * because mounting a path below this one creates them.
+ */
 export async function contentAt(path: string): Promise<"file" | "empty" | "data" | undefined> {
+  const directories = [path];
   try {
-    // A freshly formatted disk has only lost+found.
-    for await (const { name } of await opendir(path)) if (name !== "lost+found") return "data";
+    for (const directory of directories)
+      for await (const entry of await opendir(directory)) {
+        if (entry.name === "lost+found") continue; // a freshly formatted disk has one
+        if (!entry.isDirectory() || directories.length > maxSearchedDirectories) return "data";
+        directories.push(join(directory, entry.name));
+      }
     return "empty";
   } catch (error) {
+    // Assume that a path has data if it is unreadable, or changes during the search.
+    if (directories.length > 1) return "data";
     if (systemCodeOf(error) === "ENOENT") return undefined;
-    return systemCodeOf(error) === "ENOTDIR" ? "file" : "data"; // assume that an unreadable path has data
+    return systemCodeOf(error) === "ENOTDIR" ? "file" : "data";
   }
 }
