@@ -234,7 +234,7 @@ export class HostServices implements ServiceOperations {
     access = defaultAccess,
   ): Promise<StorageRequest> {
     const responses = await askNodes(this.#node, surveyFor(this.#node, [spec]));
-    return { ...(await withImages(this.#node, responses, [spec], this.#imageAccess(access))), abandonsData };
+    return withImages(this.#node, responses, [spec], this.#imageAccess(access), abandonsData);
   }
 
   #imageAccess(access = defaultAccess, isDryRun?: boolean): ImageAccess {
@@ -345,7 +345,8 @@ export class HostServices implements ServiceOperations {
     ]);
     const mounts = resolveMounts({ reader: store, stack: name, responses }, pinnedStack, problems);
     const { Services: specs, Configs, substitutes } = mounts;
-    const found = await withImages(this.#node, responses, specs, this.#imageAccess(Registries, stack.DryRun));
+    const access = this.#imageAccess(Registries, stack.DryRun);
+    const found = await withImages(this.#node, responses, specs, access, stack.AbandonData);
     const request = {
       policies: { put, survey },
       name,

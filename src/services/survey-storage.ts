@@ -3,7 +3,7 @@
 
 import type { AuthConfig, ServiceSpec } from "../api/index.ts";
 import type { ClusterNode } from "../cluster/index.ts";
-import { unlessError } from "../core/index.ts";
+import { deepEqual, unlessError } from "../core/index.ts";
 import { servicesAfter, storageFacts } from "./manager/check-storage.ts";
 import { Services } from "./manager/services.ts";
 import type { SurveyRequest } from "./model/protocol.ts";
@@ -12,6 +12,7 @@ import type { ReadImage } from "./pin-image.ts";
 import { groupNeeds } from "./storage/groups.ts";
 import { declaredSlotVolumes, distinctSlots, type Service, slotsOf, storageUses } from "./storage/mounts.ts";
 import { readStorage } from "./storage/record.ts";
+import type { StorageRequest } from "./storage/request.ts";
 import { applyRules } from "./storage/rules.ts";
 import { imageIn, type Survey } from "./storage/survey.ts";
 
@@ -69,16 +70,17 @@ export interface ImageAccess {
 
 /**
  * Completes a survey with the images that decide the rules' answer, so that it doesn't depend on what the nodes have
- * pulled. Also reads a new service's pinned image, whose `VOLUME` paths belong in the plan.
+ * pulled. Also reads the pinned images of the services that change, because the plan compares their `VOLUME` paths.
  */
 export async function withImages(
   node: ClusterNode,
   responses: Survey["responses"],
   specs: readonly ServiceSpec[],
   { readImage, loginOf, isDryRun }: ImageAccess,
-): Promise<Survey> {
+  abandonsData?: boolean,
+): Promise<StorageRequest> {
   const { store, clock } = node.manager;
-  const survey = { responses, images: new Map() };
+  const survey = { responses, images: new Map(), abandonsData };
   const before = serviceTable.list(store);
   const scope = { before, pending: specs, requested: specs.map(({ Name }) => Name), isDefinition: true };
   const facts = storageFacts(store, { index: Services.of(node.manager).index, clock }, survey, scope);
@@ -86,9 +88,11 @@ export async function withImages(
   const needed =
     unlessError("INVALID_REQUEST", () => applyRules(facts).missingImages) ?? new Map<string, Service>();
   const wanted = new Map(Array.from(needed, ([image, { spec }]) => [image, spec]));
-  for (const spec of specs.filter(({ Name }) => !before.some((service) => service.spec.Name === Name))) {
-    const { Image } = spec.Container.Command;
-    if (Image?.includes("@") && imageIn(survey, Image) === undefined) wanted.set(Image, spec);
+  for (const spec of specs) {
+    const previous = before.find((service) => service.spec.Name === spec.Name)?.spec;
+    if (previous !== undefined && deepEqual(placementOf(previous), placementOf(spec))) continue;
+    for (const image of [spec, previous].map((one) => one?.Container.Command.Image))
+      if (image?.includes("@") && imageIn(survey, image) === undefined) wanted.set(image, spec);
   }
   const images = await Promise.all(
     Array.from(wanted, async ([image, spec]) => {
@@ -96,5 +100,10 @@ export async function withImages(
       return config === undefined ? [] : [[image, config] as const];
     }),
   );
-  return { responses, images: new Map(images.flat()) };
+  return { ...survey, images: new Map(images.flat()) };
+}
+
+/** Returns the settings that decide where a service's storage pins it. */
+function placementOf({ Container: { Command }, Replicas, Constraints, Failover }: ServiceSpec) {
+  return { Image: Command.Image, Mounts: Command.Mounts, Replicas, Constraints, Failover };
 }
