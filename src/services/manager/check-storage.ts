@@ -84,7 +84,10 @@ export function storageFacts(
   };
 }
 
-/** Lists the services as they will be once a request is complete. */
+/**
+ * Lists the services as they will be once a request is complete. The order decides which get the least loaded nodes,
+ * so it must not depend on their IDs, which differ in a dry run.
+ */
 export function servicesAfter(
   reader: StoreReader,
   { pending = [], pruned = [] }: Pick<RequestScope, "pending" | "pruned">,
@@ -94,5 +97,5 @@ export function servicesAfter(
   return [
     ...stored.values().filter(({ spec }) => !replaced.includes(spec.Name)),
     ...pending.map((spec) => ({ id: stored.get(spec.Name)?.id ?? noId, spec })),
-  ];
+  ].sort((a, b) => (a.spec.Name < b.spec.Name ? -1 : 1));
 }

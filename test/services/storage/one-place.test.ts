@@ -497,3 +497,14 @@ test("a deploy reports the unchanged reader that it restarts", async () => {
   );
   assert.deepEqual([change?.Action, change?.Restarts], ["updated", true]);
 });
+
+test("new services get the same nodes whatever their IDs, so a dry run predicts them", async () => {
+  const placements = new Set<string>();
+  for (let skipped = 0; skipped < 6; skipped++) {
+    const world = await StorageWorld.create();
+    for (let at = 0; at < skipped; at++) world.parts.newId();
+    await deploy({ x: { ...writes("x"), Replicas: 2 }, y: { ...writes("y"), Replicas: 2 } })(world);
+    placements.add(world.records);
+  }
+  assert.deepEqual([...placements], ["x@1 current a_x.1 a_x.2, y@2 current a_y.1 a_y.2"]);
+});
