@@ -179,13 +179,16 @@ export class StorageMap {
     this.put({ source, node: { id, hostname }, state: "released", users: [], changed: now, created });
   }
 
-  /** Makes the copy on `to` current in place of the one on `from`, which is released. */
+  /**
+   * Puts the copy on `to` in place of the one on `from`, which is released. A copy that no task has written to stays
+   * unbound, because nothing keeps it from being deleted.
+   */
   transfer(source: string, from: Holder, { id, hostname }: Holder, now: number, created?: number): void {
     const users = [from.id, id].flatMap((node) => this.get(source, node)?.users ?? []);
     const empty: StorageRecord = {
       source,
       node: { id, hostname },
-      state: "current",
+      state: users.length > 0 ? "current" : "planned",
       users: [],
       changed: now,
     };

@@ -508,3 +508,12 @@ test("new services get the same nodes whatever their IDs, so a dry run predicts 
   }
   assert.deepEqual([...placements], ["x@1 current a_x.1 a_x.2, y@2 current a_y.1 a_y.2"]);
 });
+
+test("a volume that was moved before any task used it pins nothing once it is deleted", async () => {
+  const world = await StorageWorld.create();
+  await world.store.transact((transaction) =>
+    changeStorage(transaction, (storage) => storage.transfer("data", nodeAt(world, 1), nodeAt(world, 2), 0)),
+  );
+  await deploy({ db: { ...writes("data"), ...on(1) } })(world);
+  assert.equal(placementOf(world), "a_db.1@1");
+});
