@@ -526,3 +526,23 @@ test("plans for a later step's replicas, whose secrets have no versions yet", as
   await world.services.deploy({ name: "a", networks: [], services, prune: false, step }, world.survey);
   assert.equal(world.records, "data@1 planned");
 });
+
+test("new services get the same nodes whatever their IDs, so a dry run predicts them", async () => {
+  const placements = new Set<string>();
+  for (let skipped = 0; skipped < 6; skipped++) {
+    const world = await StorageWorld.create();
+    for (let at = 0; at < skipped; at++) world.parts.newId();
+    await deploy({ x: { ...writes("x"), Replicas: 2 }, y: { ...writes("y"), Replicas: 2 } })(world);
+    placements.add(world.records);
+  }
+  assert.deepEqual([...placements], ["x@1 current a_x.1 a_x.2, y@2 current a_y.1 a_y.2"]);
+});
+
+test("a volume that was moved before any task used it pins nothing once it is deleted", async () => {
+  const world = await StorageWorld.create();
+  await world.store.transact((transaction) =>
+    changeStorage(transaction, (storage) => storage.transfer("data", nodeAt(world, 1), nodeAt(world, 2), 0)),
+  );
+  await deploy({ db: { ...writes("data"), ...on(1) } })(world);
+  assert.equal(placementOf(world), "a_db.1@1");
+});
