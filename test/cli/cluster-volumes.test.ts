@@ -47,6 +47,7 @@ for (const [command, operation, expected] of [
     '"weft.allow-multiple-writers":"true"',
   ],
   ["volume rm --release data", "removeNodeVolume", '"Release":true'],
+  ["volume release --force data", "releaseVolume", '"force":true'],
 ] as const)
   test(`weft ${command} sends the override`, async () => {
     const { calls, stderr } = await weft(command.split(" "));

@@ -684,8 +684,8 @@ const cases: readonly Case[] = [
   },
   {
     operation: "releaseVolume",
-    ask: (client) => client.releaseVolume("data", { node: "node2" }),
-    call: ["releaseVolume", "data", { node: "node2" }],
+    ask: (client) => client.releaseVolume("data", { node: "node2", force: true }),
+    call: ["releaseVolume", "data", { node: "node2", force: true }],
     response: VolumeRelease,
   },
   {
