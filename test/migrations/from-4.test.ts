@@ -240,6 +240,7 @@ for (const [what, specOf] of [
     "in a system directory",
     async () => named(await load({ volumes: ["/var/log"] }), "app_db.anonymous.var-log"),
   ],
+  ["a path that is not ASCII", async () => named(await load({ volumes: ["/é"] }), "app_db.anonymous.--")],
   [
     "that the file mounts by name",
     () => load({ volumes: [`old:${anonymous.target}`] }, { old: { external: true, name: anonymous.source } }),

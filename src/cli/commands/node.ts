@@ -161,7 +161,10 @@ function removeCommand(command: Command, context: CliContext): void {
   command
     .description("Remove nodes from the cluster")
     .argument("<node...>", "Hostnames or IDs")
-    .option("-f, --force", "Remove a node even if it is not down or is a required relay")
+    .option(
+      "-f, --force",
+      "Confirm that the host is off, and remove it even if it is not down or is a required relay",
+    )
     .action(async (names: readonly string[], { force = false }: { readonly force?: boolean }) => {
       await context.forEach(names, async (name) => {
         const stranded = await strandedServices(

@@ -101,7 +101,9 @@ function withAnonymous(spec: z.infer<typeof Spec>): z.infer<typeof Spec> {
     const { Volume, ...anonymous } = mount;
     const path = mount.Target.slice(1).replace(/[^\w.]/g, (char) => (char === "/" ? "-" : "--"));
     const isNamed = mount.Source === `${Name}.anonymous.${path}` && deepEqual(Volume, loaderSettings);
-    return isNamed && !systemDirectory.test(mount.Target) ? { ...anonymous, Source: "" } : mount;
+    // For other paths, the node would derive another name or none.
+    const keepsName = /^[ -~]*$/.test(mount.Target) && !systemDirectory.test(mount.Target);
+    return isNamed && keepsName ? { ...anonymous, Source: "" } : mount;
   });
   return { ...spec, Container: { ...Container, Command: { ...Container.Command, Mounts } } };
 }
