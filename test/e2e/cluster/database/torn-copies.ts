@@ -10,7 +10,7 @@ import { withExample } from "../example-stacks.ts";
 import type { ClusterFixture } from "../test-cluster.ts";
 import { DatabaseClient } from "./database-scenario.ts";
 
-const psql = ["psql", "-X", "--single-transaction", "-f", "-", "postgresql://postgres:secret@db/postgres"];
+const psql = ["psql", "-X", "--single-transaction", "-f", "-", "-d"];
 const rows = "1\n".repeat(50_000);
 
 /** Checks that no import or export is left half done, and then deletes the stack with its volume. */
@@ -21,7 +21,16 @@ export function runTornCopies(fixture: ClusterFixture): Promise<void> {
     const image = await registry.push("postgres:1", postgresImage());
     writeFileSync(join(dir, "db_password"), "secret\n");
     const placement = { constraints: [`node.hostname==${worker.name}`] };
-    override({ services: { db: { image, ports: ["5432:5432"], deploy: { placement } } } });
+    override({
+      services: {
+        db: {
+          image,
+          ports: ["5432:5432"],
+          healthcheck: { interval: "1s" },
+          deploy: { placement, update_config: { monitor: "0s" } },
+        },
+      },
+    });
     await weft("stack deploy -q --with-registry-auth -c compose.yaml -c test.yaml torn".split(" "));
     const client = new DatabaseClient(fixture, worker);
     const untilResult = (query: string, result: string) =>
@@ -29,12 +38,17 @@ export function runTornCopies(fixture: ClusterFixture): Promise<void> {
     await untilResult("select 1", "1");
     await client.sql("create table imported (n int); create table commits (n int)");
 
+    const url = `postgresql://postgres:secret@${worker.ipv4}/postgres`;
     const startImports = async () => {
       const imports = [["exec", "-i"], ["run"]].map(
-        (command) => new RunningWeft(manager, "service", ...command, "torn_db", ...psql),
+        (command) => new RunningWeft(manager, "service", ...command, "torn_db", ...psql, url),
       );
       for (const { child } of imports) child.stdin?.write(`copy imported from stdin;\n${rows}`);
-      await untilResult("select count(*) from pg_stat_progress_copy where tuples_processed > 0", "2");
+      const copying = "select count(*) from pg_stat_progress_copy where tuples_processed > 0";
+      await until("both imports have sent rows", async () => {
+        for (const { child, stderr } of imports) assert.equal(child.exitCode, null, stderr);
+        return (await client.sql(copying).catch(String)) === "2";
+      });
       return imports;
     };
     for (const crashed of [undefined, manager, worker]) {
@@ -60,7 +74,7 @@ export function runTornCopies(fixture: ClusterFixture): Promise<void> {
     assert.equal(await client.sql("select count(*) from imported"), "100000");
 
     const exportData = () => weft(["volume", "export", "torn_data", "-o", "data.tar"]);
-    const writer = new RunningWeft(manager, "service", "exec", "-i", "torn_db", ...psql.toSpliced(2, 1));
+    const writer = new RunningWeft(manager, "service", "exec", "-i", "torn_db", "psql", url);
     writer.child.stdin?.write("insert into commits values (1) \\watch 0.01\n");
     await writer.prints("INSERT");
     await assert.rejects(exportData(), /files changed.*dump/);
