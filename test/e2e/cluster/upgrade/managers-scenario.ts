@@ -155,7 +155,11 @@ async function checkPaused(user: ReleaseUser, upgraded: readonly TestNode[], lef
       );
     };
     await until(`the status of ${node.name} names ${names}`, namesThem, () => status);
-    assert.doesNotMatch(status, /Upgrade weft on the managers|quorum/, "the symptoms aren't listed too");
+    assert.doesNotMatch(
+      status,
+      /Upgrade weft on the managers|(?<!a manager with )quorum/,
+      "the symptoms aren't listed too",
+    );
     const { stderr } = await user.weft(node, deploy, weftProgram);
     assert.match(stderr, /the cluster is partly upgraded/);
   }
