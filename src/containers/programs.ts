@@ -1,7 +1,7 @@
 // Decides whether two containers run the same program: the same command apart from its options, whatever the image.
 //
 // An option is a word that starts with `-`, its value, and any numbers after that. Only a program knows which of its
-// options take a value, so all are assumed to. That errs toward finding a copy.
+// options take a value, so all are assumed to, unless a script follows. That errs toward finding a copy.
 
 import { createHash } from "node:crypto";
 import { basename } from "node:path";
@@ -58,7 +58,7 @@ function withoutOptions(words: readonly string[]): readonly string[] {
     if (/^(((a|ba|da|z)?sh -[a-z]*c)|python[\d.]* -m)$/.test(invocation))
       return [...kept.slice(0, -1), ...scriptWords(words.slice(at + 1).join(" "))];
     if (word.startsWith("-")) skips = word === "--" || word.includes("=") ? "numbers" : "value";
-    else if (skips === "value") skips = "numbers";
+    else if (skips === "value" && !/\.(py|[cm]?js|ts|rb|php|jar)$/.test(word)) skips = "numbers";
     else if (skips === "nothing" || !/^[\d.]+$/.test(word)) {
       kept.push(word);
       skips = "nothing";

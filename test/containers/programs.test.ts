@@ -30,6 +30,8 @@ for (const [one, other] of [
   ["celery -A app worker", "celery -A app beat"],
   ["celery --app=app worker", "celery --app=app beat"],
   ["python manage.py runserver", "python manage.py migrate"],
+  ["python -u app.py", "python -u worker.py"],
+  ["java -jar app.jar", "java -jar migrate.jar"],
   ["python -m app.web", "python -m app.worker"],
   ["tini -- postgres", "tini -- pg_dump"],
   ["worker -v 1 shard 1", "worker -v 1 shard 2"],

@@ -42,7 +42,8 @@ interface StorageRecord extends AnyRecord {
 }
 
 /** The paths that aren't storage in format 5. */
-export const systemDirectory = /^\/($|(dev|proc|sys|tmp|var\/log|(var\/)?run(?!\/media))(\/|$))/;
+export const systemDirectory =
+  /^\/($|(dev|proc|sys|(usr\/)?lib\/modules|tmp|var\/log|(var\/)?run(?!\/media))(\/|$))/;
 
 const oldTables = [
   "volume-bindings/",

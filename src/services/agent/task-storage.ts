@@ -10,7 +10,7 @@ import { type Clock, isWeftError, messageOf, stackLabel, systemCodeOf, WeftError
 import type { FilledTask } from "../model/placeholders.ts";
 import type { ImageConfig, NodeVolume, StorageKind, SurveyedCopy } from "../model/protocol.ts";
 import { hasEnded, type TaskSpec } from "../model/records.ts";
-import { isStorage, mayPersistWrites, volumeKind } from "../storage/mounts.ts";
+import { isStorage, mayPersistWrites, normalized, volumeKind } from "../storage/mounts.ts";
 import type { Executors, StoredVolume, TaskExecutor } from "./executor.ts";
 import { localTask } from "./local-tasks.ts";
 import { assertSettled, slotMountsOf } from "./slot-volumes.ts";
@@ -59,7 +59,7 @@ export async function prepareMounts(
   };
   const kinds = await Promise.all(Mounts.map(kindOf));
   const unshared = Mounts.find(
-    ({ Source }, at) => kinds[at] === "directory" && spec?.sharedDirectories?.includes(Source),
+    ({ Source }, at) => kinds[at] === "directory" && spec?.sharedDirectories?.includes(normalized(Source)),
   );
   if (unshared !== undefined)
     throw new WeftError(

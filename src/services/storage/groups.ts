@@ -9,6 +9,8 @@ export interface Need {
   readonly slot: number;
   readonly source: string;
   readonly isWriter: boolean;
+  /** Set if the records pin a reader, although its writer may have no replicas. */
+  readonly isPinned?: boolean;
 }
 
 /**
@@ -35,7 +37,7 @@ export function groupNeeds<N extends Need>(needs: readonly N[]): readonly (reado
       const [from, to] = [rootOf(replicaOf(need)), rootOf(other)];
       if (from !== to) parents.set(from, to);
     }
-    return shared.length > 0 || !isPath(source);
+    return shared.length > 0 || !isPath(source) || need.isPinned;
   });
   return [...groupBy(kept, (need) => rootOf(replicaOf(need))).values()];
 }

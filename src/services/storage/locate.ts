@@ -2,20 +2,20 @@
 
 import { isGlobal } from "../../api/index.ts";
 import { type NodeRecord, uniqueNameOf } from "../../cluster/index.ts";
+import { memoize } from "../../core/index.ts";
 import { matches } from "../model/constraints.ts";
 import { whyDisputed } from "./explain.ts";
 import type { Need } from "./groups.ts";
 import {
   declaredSlotVolumes,
   describeSource,
-  distinctSlots,
   isPath,
   overlaps,
   type Service,
   slotsOf,
   storageUses,
 } from "./mounts.ts";
-import { nameOf } from "./pins.ts";
+import { decidingCopies, nameOf } from "./pins.ts";
 import { type Holder, isCurrent, isPerNode, type StorageRecord } from "./record.ts";
 import type { Check } from "./request.ts";
 import { copiesInDocker, copiesOf, type FoundCopy, hasResponded, isReleased, isSilent } from "./survey.ts";
@@ -43,32 +43,38 @@ export interface Location extends Wanted {
 /** Locates the data on the `eligible` nodes. Returns undefined if it has refused the request. */
 export function locate(check: Check, wanted: Wanted, eligible: readonly NodeRecord[]): Location | undefined {
   const { storage, facts } = check;
-  const { service, source, isShared, isInProject } = wanted;
+  const { service, source, isWritten, isShared, isInProject } = wanted;
   const refuse = (message: string) => void check.refuse(service, "VOLUME_CONFLICT", message);
   const isEligible = (id: string) => eligible.some((node) => node.id === id);
   const disputed = whyDisputed(check, source);
   if (disputed !== undefined && !(isPath(source) && facts.abandonsData)) return refuse(disputed);
 
-  const current = storage.overlapping(source).filter(isCurrent);
+  // A project decides where its files are, and so does the writer of a path that the group only reads.
+  const isFollower = isInProject || (isPath(source) && !isWritten);
+  const current = decidingCopies(check, source, isWritten).filter(isCurrent);
+  const hasRecord = current.some((record) => record.source === source);
   const found = copiesOf(facts, source, service)
-    .filter((copy) => !copy.IsEmpty && !isInProject && !isReleased(storage, copy))
+    .filter((copy) => !copy.IsEmpty && !isFollower && !isReleased(storage, copy))
     .filter((copy) => isShared || !current.some((record) => record.node.id === copy.node));
   const usable = found.filter(({ node }) => isEligible(node));
-  const others = isShared || isMounted(facts.before, source) ? [] : usable;
+  const others = isShared || (hasRecord && mountsOf(facts.before).has(source)) ? [] : usable;
   const records = isShared ? [] : withoutEmptyCopies(check, wanted, current, eligible, others);
   const recorded = records.filter((record) => isEligible(record.node.id) || !isExcluded(check, record));
   for (const record of records.filter((one) => !recorded.includes(one))) {
+    const held = whyHeld(check, record);
+    if (held !== undefined) return refuse(held);
     const isSettled = isPath(record.source) || recorded.length > 0;
     if (!isSettled) return refuse(whyExcluded(check, service, record, usable[0]));
     leaveBehind(check, wanted, record.source, record.node, createdAt(check, record));
   }
 
+  const isKnown = isFollower || recorded.some((record) => record.source === source);
+  const unchecked = isKnown ? undefined : whyUnchecked(check, wanted, eligible, usable);
+  if (unchecked !== undefined) return refuse(unchecked);
   if (recorded[0] !== undefined) {
     if (others[0] !== undefined) return refuse(whyAmbiguous(check, recorded[0], others[0]));
     return { ...wanted, evidence: "recorded", holders: recorded.map(({ node }) => node) };
   }
-  const unchecked = isInProject ? undefined : whyUnchecked(check, wanted, eligible, usable);
-  if (unchecked !== undefined) return refuse(unchecked);
   const holders = [
     ...usable.map(({ node, hostname }) => ({ id: node, hostname })),
     ...storage
@@ -137,14 +143,21 @@ function createdAt({ facts }: Check, { source, node }: StorageRecord): number | 
   return copiesOf(facts, source).find((copy) => copy.node === node.id)?.Created;
 }
 
-/** Whether any of `services` mounts some of a volume or directory. */
-export function isMounted(services: readonly Service[], source: string): boolean {
-  const sourcesOf = (service: Service) => [
-    ...distinctSlots(service).flatMap((slot) => storageUses(service, slot).map((use) => use.source)),
-    ...slotsOf(service).flatMap((slot) => declaredSlotVolumes(service, slot)),
-  ];
-  return services.flatMap(sourcesOf).some((other) => overlaps(other, source));
-}
+/** Maps the volumes and paths that replicas mount to whether any of them writes there. */
+export const mountsOf = memoize((services: readonly Service[]): ReadonlyMap<string, boolean> => {
+  const mounts = new Map<string, boolean>();
+  for (const service of services.filter(({ spec }) => !isGlobal(spec)))
+    for (const slot of new Set([1, ...slotsOf(service)])) {
+      for (const { source, mount } of storageUses(service, slot))
+        mounts.set(source, mounts.get(source) || !mount.ReadOnly);
+      for (const source of declaredSlotVolumes(service, slot)) mounts.set(source, true);
+    }
+  return mounts;
+});
+
+const withReplicas = memoize((services: readonly Service[]) =>
+  services.filter(({ spec }) => spec.Replicas > 0),
+);
 
 /** Whether a global service writes to a volume or directory, so that each node is expected to have its own. */
 export function isWrittenPerNode({ facts }: Check, source: string): boolean {
@@ -153,6 +166,25 @@ export function isWrittenPerNode({ facts }: Check, source: string): boolean {
       isGlobal(service.spec) &&
       storageUses(service, 0).some((use) => use.source === source && !use.mount.ReadOnly),
   );
+}
+
+/** One service's constraints must not take another from its data, whatever the flags. */
+function whyHeld(check: Check, record: StorageRecord): string | undefined {
+  const node = check.node(record.node.id);
+  const user = record.users.find(({ service: name, isFormer }) => {
+    const service = isFormer || record.directory !== undefined ? undefined : check.serviceNamed(name);
+    return node !== undefined && service !== undefined && matches(node, service.spec.Constraints);
+  });
+  if (node === undefined || user === undefined) return undefined;
+  const excluding = check.facts.after.filter(
+    (service) =>
+      !matches(node, service.spec.Constraints) &&
+      slotsOf(service).some((slot) =>
+        storageUses(service, slot).some((use) => overlaps(use.source, record.source)),
+      ),
+  );
+  const names = excluding.map(({ spec }) => spec.Name).join(" and ") || "a service that shares its storage";
+  return `${user.service} has its data in ${describeSource(record.source)} on ${uniqueNameOf(node)}, which the constraints of ${names} exclude. Allow that node, or mount something else. To move the data, change the constraints of ${user.service} too`;
 }
 
 function whyExcluded(
@@ -187,13 +219,13 @@ function whyAmbiguous(
 /** Explains why an eligible node may have data that the survey has not found. */
 function whyUnchecked(
   { facts }: Check,
-  { service, source }: Wanted,
+  { service, source, isWritten }: Wanted,
   eligible: readonly NodeRecord[],
   usable: readonly FoundCopy[],
 ): string | undefined {
-  // The request that started these services has asked already.
-  const running = facts.before.filter(({ spec }) => spec.Replicas > 0 && !isGlobal(spec));
-  if (isMounted(running, source)) return undefined;
+  // The request that started such a service has asked already.
+  const wasWritten = mountsOf(withReplicas(facts.before)).get(source);
+  if (wasWritten || (wasWritten === false && !isWritten)) return undefined;
   const silent = eligible.find((node) => node.availability !== "drain" && isSilent(facts, node.id));
   if (silent !== undefined) return whySilent(uniqueNameOf(silent), source);
   const hasOwn = (node: string) => copiesOf(facts, source, service).some((copy) => copy.node === node);

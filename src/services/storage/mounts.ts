@@ -16,8 +16,9 @@ const disposableLabel = "weft.disposable";
 
 const networkFileSystem = /^(nfs4?|cifs|smb3|ceph|glusterfs|lustre|9p|virtiofs|fuse\..+)$/;
 
-/** The root, and the host directories for devices, kernel interfaces, sockets, temporary files and logs. */
-const systemDirectory = /^\/($|(dev|proc|sys|tmp|var\/log|(var\/)?run(?!\/media))(\/|$))/;
+/** The root, and the host directories for devices, kernel interfaces and modules, sockets, temporary files and logs. */
+const systemDirectory =
+  /^\/($|(dev|proc|sys|(usr\/)?lib\/modules|tmp|var\/log|(var\/)?run(?!\/media))(\/|$))/;
 
 /**
  * Whether a mount with a source is storage. `kind` is what a node has found behind it, where `disposable` includes

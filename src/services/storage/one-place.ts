@@ -6,7 +6,7 @@ import { groupBy, type Id, stackLabel } from "../../core/index.ts";
 import { matches } from "../model/constraints.ts";
 import { hasEnded, mayBeRunning, type TaskRecord } from "../model/records.ts";
 import { groupNeeds, type Need } from "./groups.ts";
-import { isMounted, isWrittenPerNode, type Location, locate, type Wanted } from "./locate.ts";
+import { isWrittenPerNode, type Location, locate, mountsOf, type Wanted } from "./locate.ts";
 import {
   declaredSlotVolumes,
   describeSource,
@@ -17,10 +17,10 @@ import {
   storageUses,
   volumeKind,
 } from "./mounts.ts";
-import { anonymousCopies, nameOf } from "./pins.ts";
-import { isCurrent, isPerNode, type StorageUser, withUser } from "./record.ts";
+import { anonymousCopies, decidingCopies, nameOf } from "./pins.ts";
+import { isBound, isCurrent, isPerNode, type StorageUser, withUser } from "./record.ts";
 import type { Check, RequestedService } from "./request.ts";
-import { backingOf, copiesOf } from "./survey.ts";
+import { backingOf, copiesOf, mayHaveData } from "./survey.ts";
 
 interface Member extends Need, Pick<Wanted, "isShared" | "isInProject"> {
   /** Unset for a project directory or an anonymous volume, which have their records. */
@@ -37,8 +37,10 @@ interface Group {
 /** Decides where the storage of the requested services is, or refuses. */
 export function keepInOnePlace(check: Check): void {
   const { storage, facts } = check;
-  for (const record of storage.all)
-    if (record.state === "planned" && !isMounted(facts.after, record.source)) storage.delete(record);
+  const mounted = mountsOf(facts.after);
+  for (const record of storage.all.filter(({ state }) => state === "planned"))
+    if (!mounted.has(record.source) || (isPath(record.source) && !mounted.get(record.source)))
+      storage.delete(record);
 
   const isRequested = ({ service }: Need) => check.requested.includes(service);
   const load = new Map(facts.nodes.map(({ node, tasks }) => [node.id, tasks]));
@@ -66,22 +68,22 @@ function membersOf(check: Check, service: RequestedService): readonly Member[] {
       const { source, target, mount } = use;
       const backing = backingOf(check.storage, check.facts, service, use);
       const isShared = backing === "network";
-      const isEverywhere = isShared && (isPath(source) || volumeKind(mount.Volume) === "network");
+      const isStored = isStorage(mount, service.spec.Failover, backing) && !isShared;
       // A name that depends on the node is new on every other node, so only its record matters.
       const [record] = check.storage
         .usedBy(service.spec.Name)
         .filter(({ user }) => user.slot === slot && user.target === target && !user.isFormer);
       const known = source.includes("{{") ? record?.record.source : source;
-      if (known === undefined || isEverywhere || !isStorage(mount, service.spec.Failover, backing)) return [];
-      const isInProject = mount.Project !== undefined;
-      return {
-        ...plain,
-        source: known,
-        target,
-        isWriter: !mount.ReadOnly && !isShared,
-        isShared,
-        isInProject,
-      };
+      if (known === undefined) return [];
+      const member = { ...plain, source: known, target, isInProject: mount.Project !== undefined };
+      if (isStored && !mount.ReadOnly) return { ...member, isWriter: true };
+      if (!isPath(source))
+        return isStored || (isShared && volumeKind(mount.Volume) !== "network")
+          ? { ...member, isShared }
+          : [];
+      // Even a single file is part of the storage that it is in.
+      if (!isStorage(mount, service.spec.Failover)) return [];
+      return { ...member, isPinned: decidingCopies(check, known, false).some(isBound) };
     });
     const imported = (check.previous(service) ? [] : declaredSlotVolumes(service, slot))
       .filter((source) => copiesOf(check.facts, source, service).some(({ IsEmpty }) => !IsEmpty))
@@ -123,8 +125,14 @@ function locateGroup(check: Check, group: Group): Located | undefined {
   const { members, services } = group;
   const [first] = members;
   if (first === undefined) return undefined;
+  // Another service that can't run anywhere has no say.
+  const deciding = [...services.keys()].filter(
+    (service) =>
+      check.requested.includes(service) ||
+      check.nodes.some((node) => matches(node, service.spec.Constraints)),
+  );
   const eligible = check.nodes.filter((node) =>
-    services.keys().every(({ spec }) => matches(node, spec.Constraints)),
+    deciding.every(({ spec }) => matches(node, spec.Constraints)),
   );
   const obstacle = whyApart(check, group, eligible);
   if (obstacle !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", obstacle);
@@ -169,24 +177,28 @@ function whyApart(
   eligible: readonly NodeRecord[],
 ): string | undefined {
   const { source = "" } = members.find(({ isWriter }) => isWriter) ?? {};
-  const toUnshare = isPath(source)
-    ? "set x-weft-failover: auto (or --failover auto) if each node may have its own files"
-    : "label the volume weft.disposable=true if each node may have its own files";
   const specs = Array.from(services.keys(), ({ spec }) => spec);
   const isPlaceable = specs.every(({ Constraints }) =>
     check.nodes.some((node) => matches(node, Constraints)),
   );
   if (eligible.length === 0 && isPlaceable)
-    return `${specs.map(({ Name }) => Name).join(" and ")} share ${describeSource(source)}, so they must run on one node, but no node satisfies all of their constraints. Change the constraints, give each its own ${isPath(source) ? "path" : "volume"}, or ${toUnshare}`;
+    return `${specs.map(({ Name }) => Name).join(" and ")} share ${describeSource(source)}, so they must run on one node, but no node satisfies all of their constraints. Change the constraints, give each its own ${isPath(source) ? "path" : "volume"}, or ${toUnshare(source)}`;
 
   for (const [{ spec }, count] of services) {
     const port = spec.Ports.find(({ Mode, Published }) => Mode === "host" && Published > 0);
     const limit = port === undefined ? spec.MaxReplicasPerNode : 1;
     const reason = port === undefined ? "max_replicas_per_node" : `host port ${port.Published}`;
     if (limit > 0 && count > limit)
-      return `the ${count} replicas of ${spec.Name} share ${describeSource(source)}, so they must run on one node, but ${reason} allows only ${limit}. Put {{.Task.Slot}} in its name, use global mode, or ${toUnshare}`;
+      return `the ${count} replicas of ${spec.Name} share ${describeSource(source)}, so they must run on one node, but ${reason} allows only ${limit}. Put {{.Task.Slot}} in its name, use global mode, or ${toUnshare(source)}`;
   }
   return undefined;
+}
+
+function toUnshare(source: string): string {
+  const edit = isPath(source)
+    ? "set x-weft-failover: auto (or --failover auto)"
+    : "label the volume weft.disposable=true";
+  return `${edit} if each node may have its own files`;
 }
 
 /** Explains why the existing copies don't lead to one set of files. `hasAll` tests a node. */
@@ -203,11 +215,9 @@ function whyUnclear(
     const { source, evidence, isWritten, holders } = location;
     const nodes = new Set(holders.map(({ id }) => id).filter((id) => evidence === "recorded" || hasAll(id)));
     if (nodes.size < 2 || !isWritten || (evidence === "found" && isWrittenPerNode(check, source))) continue;
-    const remedy =
-      evidence === "recorded"
-        ? " and --abandon-data, after merging any files that you need"
-        : ", or remove the others";
-    return `${where(location)}, and the copies may differ. Choose one with a node.hostname constraint${remedy}`;
+    const toChoose =
+      evidence === "recorded" ? " and --abandon-data, after merging any files that you need" : "";
+    return `${where(location)}, and the copies may differ. Choose one with a node.hostname constraint${toChoose}. Otherwise, mount it read-only, or ${toUnshare(source)}`;
   }
   return undefined;
 }
@@ -269,19 +279,19 @@ function plan(
   nodes: readonly NodeRecord[] | undefined,
 ): void {
   const { storage, facts } = check;
-  const { source, evidence, isWritten, isShared, isInProject, holders } = location;
+  const { source, evidence, isWritten, isShared, holders } = location;
   // Other groups may read the same volume on other nodes.
-  const chosen = evidence === "recorded" ? [] : isWritten || isPath(source) ? (nodes ?? []) : holders;
+  const chosen = evidence === "recorded" ? [] : isWritten ? (nodes ?? []) : holders;
   const isChosen = (id: Id) => chosen.some((node) => node.id === id);
   for (const record of storage.copiesOf(source))
     if (
       record.state === "planned" &&
       !isChosen(record.node.id) &&
-      (isWritten || !hasData(check, record.node.id, source))
+      (isWritten || !mayHaveData(facts, record.node.id, source))
     )
       storage.delete(record);
 
-  for (const { id, hostname } of isInProject && !isPath(source) ? [] : chosen) {
+  for (const { id, hostname } of chosen) {
     const known = storage.get(source, id);
     if (known?.state === "planned" || (known !== undefined && isCurrent(known) && !isPerNode(known)))
       continue;
@@ -292,10 +302,6 @@ function plan(
       storage.put({ ...record, state: "planned", isShared: isShared || undefined });
     }
   }
-}
-
-function hasData({ facts }: Check, node: Id, source: string): boolean {
-  return copiesOf(facts, source).some((copy) => copy.node === node && !copy.IsEmpty);
 }
 
 /** A global service's copy can't be planned, since it is current. It gets its future writers instead. */

@@ -69,7 +69,7 @@ export function pinsOf(view: StorageView, service: Service, slot: number): reado
   if (isGlobal(service.spec)) return [];
   const project = projectOf(service.spec)?.Volume;
   const pins = [
-    ...storageUses(service, slot).map((_, at) => copiesFor(view, service, slot, at)),
+    ...storageUses(service, slot).map((use, at) => copiesFor(view, service, slot, use, at)),
     project === undefined ? [] : view.storage.copiesOf(project).filter(isCurrent),
     ...anonymousCopies(view, service, slot).map((record) => [record]),
     ...declaredSlotVolumes(service, slot).map((name) =>
@@ -80,31 +80,44 @@ export function pinsOf(view: StorageView, service: Service, slot: number): reado
 }
 
 /** Returns the copies that would do for the replica's storage at index `at`, or none if any node would. */
-function copiesFor(view: StorageView, service: Service, slot: number, at: number): readonly StorageRecord[] {
-  const use = storageUses(service, slot)[at];
-  if (use === undefined) return [];
-  const { source, mount } = use;
+function copiesFor(
+  view: StorageView,
+  service: Service,
+  slot: number,
+  { source, mount }: StorageUse,
+  at: number,
+): readonly StorageRecord[] {
   // The name may depend on the node.
   const own = view.storage
     .usedBy(service.spec.Name)
     .filter(({ user }) => user.slot === slot)
     .map(({ record }) => record)
     .filter((record) => storageUses(service, slot, record.node)[at]?.source === record.source);
-  const all = view.storage.overlapping(source).filter(({ state }) => state !== "released");
+  const all = decidingCopies(view, source, !mount.ReadOnly).filter(({ state }) => state !== "released");
   const bestFirst = [
-    own,
+    own.filter((record) => !isPath(source) || !mount.ReadOnly || isWritten(view, record)),
     all.filter((record) => isCurrent(record) && !isPerNode(record)),
     all.filter(({ state }) => state === "planned"),
     all,
-  ].map((copies) => copies.filter((record) => !isOnlyRead(use) || isWritten(view, record)));
+  ];
   const copies = bestFirst.find(({ length }) => length > 0) ?? [];
   if (!copies.some(({ isShared }) => isShared)) return isStorage(mount, service.spec.Failover) ? copies : [];
   // Only some nodes may have a network volume that the service can't create.
   return isPath(source) || volumeKind(mount.Volume) === "network" ? [] : all;
 }
 
-function isOnlyRead({ source, mount }: StorageUse): boolean {
-  return isPath(source) && mount.ReadOnly === true;
+/**
+ * Returns the copies that decide where a mount of `source` belongs. A directory decides for its readers, and for the
+ * paths above and below it, only while a service writes to it.
+ */
+export function decidingCopies(
+  view: StorageView,
+  source: string,
+  isWriter: boolean,
+): readonly StorageRecord[] {
+  return view.storage
+    .overlapping(source)
+    .filter((record) => !isPath(source) || (isWriter && record.source === source) || isWritten(view, record));
 }
 
 /** Whether a replicated service writes to a copy, or is about to. */

@@ -4,7 +4,7 @@
 import { isGlobal, isJob } from "../../api/index.ts";
 import type { NodeRecord } from "../../cluster/index.ts";
 import { programOf, programsOf } from "../../containers/index.ts";
-import { stackLabel } from "../../core/index.ts";
+import { memoize, stackLabel } from "../../core/index.ts";
 import { composeDown } from "../model/clashes.ts";
 import type { ImageConfig } from "../model/protocol.ts";
 import { hasEnded, type TaskRecord } from "../model/records.ts";
@@ -53,18 +53,22 @@ export function refuseSecondCopies(check: Check): void {
 
 /** Lists what a service writes to. With `source`, only what overlaps it. */
 function writesOf(check: Check, service: RequestedService, source?: string): readonly Write[] {
-  return distinctSlots(service).flatMap((slot) =>
-    storageUses(service, slot)
-      .filter((use) => !use.mount.ReadOnly && overlaps(use.source, source ?? use.source))
-      .flatMap((use) => {
-        const backing = backingOf(check.storage, check.facts, service, use);
-        if (!isStorage(use.mount, service.spec.Failover, backing)) return [];
-        const isShared = backing === "network";
-        const nodes = isShared ? check.nodes : possibleNodes(check, check.nodes, service, slot);
-        return { ...use, service, isShared, nodes };
-      }),
-  );
+  return writableUses(service)
+    .filter((use) => overlaps(use.source, source ?? use.source))
+    .flatMap(({ slot, ...use }) => {
+      const backing = backingOf(check.storage, check.facts, service, use);
+      if (!isStorage(use.mount, service.spec.Failover, backing)) return [];
+      const isShared = backing === "network";
+      const nodes = isShared ? check.nodes : possibleNodes(check, check.nodes, service, slot);
+      return { ...use, service, isShared, nodes };
+    });
 }
+
+const writableUses = memoize((service: Service) =>
+  distinctSlots(service).flatMap((slot) =>
+    storageUses(service, slot).flatMap((use) => (use.mount.ReadOnly ? [] : { ...use, slot })),
+  ),
+);
 
 function refuseOverlappingUpdates(check: Check, service: Service, writes: readonly Write[]): void {
   const { Update, Rollback, Container } = service.spec;
@@ -193,9 +197,7 @@ function isNewWriter(check: Check, write: Write): boolean {
 }
 
 function wasMounted(previous: Service, { source }: Write): boolean {
-  return distinctSlots(previous)
-    .flatMap((slot) => storageUses(previous, slot))
-    .some((use) => use.source === source && !use.mount.ReadOnly);
+  return writableUses(previous).some((use) => use.source === source);
 }
 
 /**

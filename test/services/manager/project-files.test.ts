@@ -88,3 +88,12 @@ test("neither a new directory nor a new constraint separates a service from its 
     /leave behind directory .srv.web on/,
   );
 });
+
+test("refuses a constraint that excludes the project directory", async () => {
+  const world = await worldOf(2);
+  await deployFrom(world, 2, "/srv", "web", 1);
+  await assert.rejects(
+    world.put({ Constraints: ["node.hostname==host1"] }),
+    /relative bind mounts are on host2, which the constraints of web exclude.*weft volume release app.project/,
+  );
+});

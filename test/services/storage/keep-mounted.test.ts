@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { storageTable } from "../../../src/services/storage/record.ts";
 import { nfs, nodeAt, placementOf } from "../manager/stateful-world.ts";
 import {
   accepted,
@@ -293,6 +294,9 @@ test("a directory that has left its network file system is expected there until 
   const scaleUp: Step = () => world.update("app_db", { Replicas: 1 });
   assert.deepEqual(await expectedAfter(forced(scaleUp)), ["/nfs/data"]);
   world.has("/nfs/data", { Backing: "directory", IsEmpty: true });
-  assert.deepEqual(await expectedAfter(scaleUp), ["/nfs/data"]);
+  await world.update("app_db", { Replicas: 0 });
+  await world.update("app_db", { Replicas: 1, ...on(9) });
+  await world.update("app_db", { Replicas: 0, ...on(1) });
+  assert.equal(storageTable.list(world.store)[0]?.isShared, true);
   assert.equal(await expectedAfter(forced(scaleUp)), undefined);
 });
