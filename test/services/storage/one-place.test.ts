@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { changeStorage, type StorageRecord } from "../../../src/services/storage/record.ts";
+import { changeStorage, type StorageRecord, storageTable } from "../../../src/services/storage/record.ts";
 import { nfs, nodeAt, placementOf, problemsOf } from "../manager/stateful-world.ts";
 import {
   accepted,
@@ -385,6 +385,19 @@ testCases(
       hasKind("data", empty, 3),
       deploy({ x: { ...reads("data"), ...two } }),
     ],
+    "automatic failover on a directory that another service is pinned to": [
+      runs("a_x.1@1 b_y.1@2"),
+      deploy({ x: writes("/srv/a") }),
+      has("/srv/a", 1),
+      deploy({ y: { ...other("/srv/a"), ...on(2), Failover: "auto" } }, "b"),
+    ],
+    "an unchanged reader on a paused node that has a copy": [
+      runs("a_x.1@2"),
+      has("data", 2, 3),
+      deploy({ x: reads("data") }),
+      (world) => world.changeNode(nodeAt(world, 2), { availability: "pause" }),
+      deploy({ x: reads("data") }),
+    ],
     "nested directories in one file": [
       runs("a_x.1@1 a_y.1@1"),
       deploy({ x: writes("/srv/a"), y: other("/srv/a/b") }),
@@ -638,4 +651,27 @@ test("a volume that was moved before any task used it pins nothing once it is de
   );
   await deploy({ db: { ...writes("data"), ...on(1) } })(world);
   assert.equal(placementOf(world), "a_db.1@1");
+});
+
+test("an unchanged deploy rewrites no record", async () => {
+  const world = await StorageWorld.create(3);
+  hasKind("data", { Backing: "network" }, 2, 3)(world);
+  await deploy({ x: writes("data") })(world);
+  assert.equal(world.records, "data@2 current a_x.1, data@3 planned");
+  const before = storageTable.list(world.store);
+  await deploy({ x: writes("data") })(world);
+  assert.deepEqual(storageTable.list(world.store), before);
+});
+
+test("planning for replicas keeps a global service's record", async () => {
+  const world = await StorageWorld.create(1);
+  await deploy({ x: { ...writes("data"), Mode: "global" } })(world);
+  await deploy({ y: { ...other("data"), ...two, Image: "postgres:typo" } }, "b")(world);
+  assert.equal(world.records, "data@1 current a_x.0 b_y.1 b_y.2");
+});
+
+test("a refusal about one volume doesn't add guesses about the others", async () => {
+  const world = await StorageWorld.create(3);
+  for (const step of [hasKind("data", inDocker, 1), has("logs", 2, 3)]) step(world);
+  await assert.rejects(world.deploy({ x: writes("data", "logs") }), ({ message }) => !differ.test(message));
 });
