@@ -3,7 +3,7 @@ import { test } from "node:test";
 import type { NodeRecord } from "../../../src/cluster/index.ts";
 import { nodeStatus, nodeTable } from "../../../src/cluster/index.ts";
 import { WorkQueue } from "../../../src/services/scheduler/work-queue.ts";
-import { boundNodes, viewOf } from "../../../src/services/storage/pins.ts";
+import { boundNodes, pinsOf, viewOf } from "../../../src/services/storage/pins.ts";
 import { changeStorage, isBound, storageTable } from "../../../src/services/storage/record.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import { nfs, nodeAt, placementOf, problemsOf, specWith, volume } from "../manager/stateful-world.ts";
@@ -340,4 +340,18 @@ test("a reader that an upgrade finds away from its storage still restarts there"
   await world.fail(world.running[0] ?? assert.fail());
   await world.run(30_000);
   assert.equal(placementOf(world), "app_reader.1@2");
+});
+
+test("a global service isn't pinned by another service's volume", async () => {
+  const world = await StorageWorld.create();
+  await world.deploy({ db: {}, agent: { Image: "backup", Mode: "global" } });
+  assert.deepEqual(pinsOf(viewOf(world.store), world.services.find("app_agent"), 0), []);
+});
+
+test("a removed node's volume needs a release, but no --force", async () => {
+  const world = await StorageWorld.create();
+  await world.deploy({ db: {} });
+  await world.store.transact((transaction) => nodeTable.delete(transaction, nodeAt(world, 1).id));
+  await world.run(10_000);
+  assert.match(problemsOf(world), /which was removed.* run weft volume release --node host1 data$/);
 });

@@ -561,6 +561,12 @@ testCases(
       forced(deploy({ x: { ...writes("/srv/a"), ...on(2) } })),
       deploy({ x: writes("/srv/a") }),
     ],
+    "a disputed directory, with advice that suits one": [
+      /newer copy. Choose one with a node.hostname constraint and --abandon-data/,
+      recorded("/srv/a", 2, 1, "disputed"),
+      recorded("/srv/a", 3, 1, "disputed"),
+      deploy({ x: writes("/srv/a") }),
+    ],
     "choosing a disputed directory with the flag": [
       runs("a_x.1@3"),
       recorded("/srv/a", 2, 1, "disputed"),
