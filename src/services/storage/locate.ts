@@ -118,7 +118,14 @@ function withoutEmptyCopies(
     return directory === undefined && hasResponded(check.facts, node.id) && (copy?.IsEmpty ?? isPath(source));
   };
   const isEligible = ({ node }: StorageRecord) => eligible.some(({ id }) => id === node.id);
-  const records = current.filter((record) => !isPerNode(record));
+  // Nothing reserves a volume that was moved before any task used it, so it may have been pruned.
+  const isPruned = ({ source, node, directory, users }: StorageRecord) =>
+    users.length === 0 &&
+    directory === undefined &&
+    hasResponded(check.facts, node.id) &&
+    !copiesOf(check.facts, source).some((copy) => copy.node === node.id);
+  for (const record of current.filter(isPruned)) check.storage.delete(record);
+  const records = current.filter((record) => !isPerNode(record) && !isPruned(record));
   const hasData = others.length > 0 || records.some((record) => !isEmpty(record));
   const home = records.find((record) => isEligible(record) && !(hasData && isEmpty(record)));
   const dropped = records.filter((record) => isEmpty(record) && record.node.id !== home?.node.id);

@@ -179,16 +179,13 @@ export class StorageMap {
     this.put({ source, node: { id, hostname }, state: "released", users: [], changed: now, created });
   }
 
-  /**
-   * Puts the copy on `to` in place of the one on `from`, which is released. A copy that no task has written to stays
-   * unbound, because nothing keeps it from being deleted.
-   */
+  /** Makes the copy on `to` current in place of the one on `from`, which is released. */
   transfer(source: string, from: Holder, { id, hostname }: Holder, now: number, created?: number): void {
     const users = [from.id, id].flatMap((node) => this.get(source, node)?.users ?? []);
     const empty: StorageRecord = {
       source,
       node: { id, hostname },
-      state: users.length > 0 ? "current" : "planned",
+      state: "current",
       users: [],
       changed: now,
     };

@@ -636,6 +636,8 @@ test("a volume that was moved before any task used it pins nothing once it is de
   await world.store.transact((transaction) =>
     changeStorage(transaction, (storage) => storage.transfer("data", nodeAt(world, 1), nodeAt(world, 2), 0)),
   );
+  await deploy({ other: { Image: "web", Mounts: [] } })(world);
+  assert.equal(world.records, "data@1 released, data@2 current"); // so `volume release --to` can undo the move
   await deploy({ db: { ...writes("data"), ...on(1) } })(world);
   assert.equal(placementOf(world), "a_db.1@1");
 });
