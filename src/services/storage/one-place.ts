@@ -18,7 +18,7 @@ import {
   volumeKind,
 } from "./mounts.ts";
 import { anonymousCopies, decidingCopies, nameOf } from "./pins.ts";
-import { isBound, isCurrent, isPerNode, type StorageUser, withUser } from "./record.ts";
+import { isBound, isCurrent, isPerNode, type StorageRecord, type StorageUser, withUser } from "./record.ts";
 import type { Check, RequestedService } from "./request.ts";
 import { backingOf, copiesOf, mayHaveData } from "./survey.ts";
 
@@ -138,14 +138,20 @@ function locateGroup(check: Check, group: Group): Located | undefined {
   if (obstacle !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", obstacle);
 
   reinstate(check, group, eligible);
-  const results = Array.from(
-    groupBy(members, ({ source }) => source),
-    ([source, same]) => {
-      const { service, isShared, isInProject } = same[0] ?? first;
-      const isWritten = same.some(({ isWriter }) => isWriter);
-      return locate(check, { service, source, isWritten, isShared, isInProject }, eligible);
-    },
+  const bySource = [...groupBy(members, ({ source }) => source)].sort(
+    ([a], [b]) => Number(isEmptyEverywhere(check, a)) - Number(isEmptyEverywhere(check, b)),
   );
+  // Empty storage comes last and follows the rest, so that it can't keep a group from its data.
+  let remaining = eligible;
+  const results = bySource.map(([source, same]) => {
+    const { service, isShared, isInProject } = same[0] ?? first;
+    const isWritten = same.some(({ isWriter }) => isWriter);
+    const nodes = remaining.length > 0 && isEmptyEverywhere(check, source) ? remaining : eligible;
+    const location = locate(check, { service, source, isWritten, isShared, isInProject }, nodes);
+    const holders = location?.holders.map(({ id }) => id) ?? [];
+    if (holders.length > 0) remaining = remaining.filter(({ id }) => holders.includes(id));
+    return location;
+  });
   const locations = results.filter((location) => location !== undefined);
   if (locations.length < results.length) return undefined;
 
@@ -154,6 +160,14 @@ function locateGroup(check: Check, group: Group): Located | undefined {
   const conflict = whyUnclear(check, existing, hasAll);
   if (conflict !== undefined) return void check.refuse(first.service, "VOLUME_CONFLICT", conflict);
   return { locations, candidates: eligible.filter(({ id }) => hasAll(id)) };
+}
+
+/** Whether a volume or directory is on record, and each such copy is known to be empty. */
+function isEmptyEverywhere({ storage, facts }: Check, source: string): boolean {
+  const records = storage.overlapping(source).filter(isCurrent);
+  const isEmpty = (record: StorageRecord) =>
+    copiesOf(facts, record.source).some(({ node, IsEmpty }) => node === record.node.id && IsEmpty);
+  return records.length > 0 && records.every(isEmpty) && copiesOf(facts, source).every(({ IsEmpty }) => IsEmpty);
 }
 
 /** An update that abandoned a directory may fail and be undone, so a copy that is still being written is current. */

@@ -641,3 +641,11 @@ test("a volume that was moved before any task used it pins nothing once it is de
   await deploy({ db: { ...writes("data"), ...on(1) } })(world);
   assert.equal(placementOf(world), "a_db.1@1");
 });
+
+test("an empty volume follows a service's other storage", async () => {
+  const world = await StorageWorld.create();
+  await deploy({ db: { ...writes("logs"), ...on(1) } })(world);
+  world.has("logs", empty, 1).has("data", {}, 2);
+  await deploy({ db: writes("logs", "data") })(world);
+  assert.equal(world.records, "data@2 current a_db.1, logs@2 current a_db.1");
+});
