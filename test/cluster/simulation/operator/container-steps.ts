@@ -6,8 +6,9 @@ import { programOf } from "../../../../src/containers/index.ts";
 import { commands, imageOf, repositories } from "./images.ts";
 import { type Step, signal, type WeightedSteps } from "./operator.ts";
 import { mayRefuseRun } from "./refusals.ts";
-import { optedIn, writerOf } from "./second-copies.ts";
+import { optedIn } from "./second-copies.ts";
 import { cliVolumes, mountText, randomMount, withService } from "./service-steps.ts";
+import { writableMounts } from "./specs.ts";
 import { hostPaths, isPath } from "./storage.ts";
 
 /** Runs a one-off command, and stays attached until a later step. */
@@ -23,7 +24,11 @@ const runCommand = withService((operator, spec) => {
     images: [Container.Command.Image ?? ""],
     mayRefuse() {
       const command = { ...Container.Command, ...(Args.length > 0 && { Args: [...Args] }) };
-      return mayRefuseRun(site.oracle, spec, { ...writerOf(spec), command }, optsIn);
+      // It also gets the anonymous volumes that the file declares, so that it can dump them.
+      const anonymous = site.oracle.anonymousOf(spec).map((source) => ({ source, target: "", isWritable: true }));
+      const declares = Container.Command.Mounts.some(({ Source }) => Source === "");
+      const mounts = [...writableMounts(spec), ...(declares ? anonymous : [])];
+      return mayRefuseRun(site.oracle, spec, { command, mounts }, optsIn);
     },
     async run() {
       const { Task } = await site.api.runService(Name, request, signal);

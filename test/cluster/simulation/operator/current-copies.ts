@@ -83,6 +83,11 @@ export class CurrentCopies {
     if (this.holderOf(source) === machine) this.#current.delete(source);
   }
 
+  /** Lets replicas use any copy of a source, or a new one. */
+  forget(source: string): void {
+    this.#current.delete(source);
+  }
+
   /** Forgets the copies that were adopted, but that no replica has written to. */
   forgetAdoptions(): void {
     for (const [source, { writers }] of this.#current) if (writers.size === 0) this.#current.delete(source);

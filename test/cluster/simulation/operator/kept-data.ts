@@ -21,6 +21,8 @@ export interface Kept {
   readonly slot: number;
   readonly machine: Machine;
   readonly mount: OpenMount;
+  /** Set if a change had removed the mount before the task started, so no check could see this data. */
+  readonly isLate: boolean;
   /** The last row. */
   row: string;
 }
@@ -51,16 +53,18 @@ export class KeptData {
     return undefined;
   }
 
-  started(machine: Machine, stack: string, workload: Workload): void {
+  started(machine: Machine, spec: ServiceSpec, workload: Workload): void {
+    const stack = stackOf(spec);
     const { service, slot, mounts } = workload;
     for (const mount of mounts.filter(({ isWritable }) => isWritable)) {
+      const isLate = !isMounted({ stack, service, mount }, [spec]);
       const isReplaced = (kept: Kept) =>
         isOf(kept, machine, workload) &&
         kept.mount.target === mount.target &&
         kept.mount.source === mount.source;
       this.#kept = [
         ...this.#kept.filter((kept) => !isReplaced(kept)),
-        { stack, service, slot, machine, mount, row: "" },
+        { stack, service, slot, machine, mount, isLate, row: "" },
       ];
     }
   }
@@ -105,7 +109,7 @@ export function isMounted(
 /** Whether a change unmounts a stack's data, or starts the replica that wrote it without the mount. */
 export function leavesBehind(change: Change, before: readonly ServiceSpec[], kept: Kept): boolean {
   const after = applied(change, before);
-  if (isMounted(kept, after)) return false;
+  if (kept.isLate || isMounted(kept, after)) return false;
   const spec = change.specs.find(({ Name }) => Name === kept.service);
   if (spec !== undefined) return kept.slot <= spec.Replicas;
   const isTakenOver = after.flatMap(writableMounts).some(({ source }) => source === kept.mount.source);

@@ -11,7 +11,6 @@ import {
   groupOf,
   mayRunOn,
   namedMounts,
-  stackOf,
   writableMounts,
 } from "./specs.ts";
 import { isAnonymous, isPath, overlap } from "./storage.ts";
@@ -67,7 +66,7 @@ export class Oracle implements MachineObserver {
     }
     if (workload.kind !== "task") return;
     this.#report("anonymous volume", this.kept.checkStart(machine, workload));
-    this.kept.started(machine, stackOf(spec), workload);
+    this.kept.started(machine, spec, workload);
     if (!isGlobal(spec)) this.copies.started(machine, workload);
   }
 
@@ -125,7 +124,11 @@ export class Oracle implements MachineObserver {
     const left = this.#keptBefore.find((kept) => leavesBehind(change, before, kept));
     if (left !== undefined && !change.isForced)
       this.#report("abandoned data", `${left.service} loses its rows at ${left.mount.target}`);
-    if (change.isForced) this.#giveUp((kept) => isAbandonedBy(change, this.#services, kept));
+    const abandoned = this.kept.all.filter(
+      (kept) => change.isForced && isAbandonedBy(change, this.#services, kept),
+    );
+    this.#giveUp((kept) => abandoned.includes(kept));
+    for (const { mount } of abandoned) if (isAnonymous(mount.source)) this.copies.forget(mount.source);
     for (const spec of change.specs.filter((one) => !isGlobal(one))) this.#place(spec, change.isForced);
   }
 

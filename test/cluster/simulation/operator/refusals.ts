@@ -124,7 +124,9 @@ function isOnOneOf({ copies }: Oracle, source: string, machines: readonly Machin
 export function mayRefuseRun(oracle: Oracle, spec: ServiceSpec, run: Writer, optsIn: boolean): boolean {
   const isCopy = oracle.running.some((other) => sharingOf(run, other).length > 0);
   const group = isGlobal(spec) ? [spec] : groupOf(spec, oracle.services);
-  return (isCopy && !optsIn) || lacksNode(oracle, group, false);
+  const mayBeStale =
+    oracle.wasRestored && namedMounts(spec).some(({ source }) => oracle.copies.hasOldCopy(source));
+  return (isCopy && !optsIn) || mayBeStale || lacksNode(oracle, group, false);
 }
 
 /** A move must work if the services that use the volume have only current volumes, and may run on `to`. */

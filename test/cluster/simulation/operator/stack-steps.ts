@@ -29,7 +29,7 @@ export async function deploy(
   const isAccepted = await operator.issue({
     kind: "stack deploy",
     text: `${stack}${Prune ? " --prune" : ""}${isForced ? " (forced)" : ""}: ${file.map(describeService).join(", ")}`,
-    harmlessTo: isHarmless && operator.matchingFile.has(stack) ? names : undefined,
+    harmlessTo: isHarmless && pruned.length === 0 && operator.matchingFile.has(stack) ? names : undefined,
     dryRun: () => site.api.deployStack(stack, { ...request, DryRun: true }),
     images: file.map(({ repository, tag }) => `${repository}:${tag}`),
     mayRefuse: () => mayRefuseChange(oracle, change),
