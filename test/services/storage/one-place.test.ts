@@ -655,6 +655,8 @@ test("a volume that was moved before any task used it pins nothing once it is de
   await world.store.transact((transaction) =>
     changeStorage(transaction, (storage) => storage.transfer("data", nodeAt(world, 1), nodeAt(world, 2), 0)),
   );
+  await deploy({ other: { Image: "web", Mounts: [] } })(world);
+  assert.equal(world.records, "data@1 released, data@2 current"); // so `volume release --to` can undo the move
   await deploy({ db: { ...writes("data"), ...on(1) } })(world);
   assert.equal(placementOf(world), "a_db.1@1");
 });
@@ -680,4 +682,12 @@ test("a refusal about one volume doesn't add guesses about the others", async ()
   const world = await StorageWorld.create(3);
   for (const step of [hasKind("data", inDocker, 1), has("logs", 2, 3)]) step(world);
   await assert.rejects(world.deploy({ x: writes("data", "logs") }), ({ message }) => !differ.test(message));
+});
+
+test("an empty volume follows a service's other storage", async () => {
+  const world = await StorageWorld.create();
+  await deploy({ db: { ...writes("logs"), ...on(1) } })(world);
+  world.has("logs", empty, 1).has("data", {}, 2);
+  await deploy({ db: writes("logs", "data") })(world);
+  assert.equal(world.records, "data@2 current a_db.1, logs@2 current a_db.1");
 });
