@@ -59,7 +59,8 @@ test("stops no task if the move is canceled during the pull", async (t) => {
 test("copies nothing if the move is canceled while a task is stopping", async (t) => {
   const { fixture, start, cancel, api, namesOn } = await setUp(t);
   await start();
-  while (api().volumeMoves()[0]?.Message !== "stopping tasks") await fixture.pass(0.001);
+  const message = () => api().volumeMoves()[0]?.Message ?? assert.fail("the move has ended");
+  while (!message().startsWith("stopping")) await fixture.pass(0.001);
   await cancel();
   await fixture.pass(10);
   assert.deepEqual([fixture.counts(), namesOn(3)], [[0, 1, 0], []]);
