@@ -66,9 +66,8 @@ function checkRemovedService(check: Check, record: StorageRecord, user: StorageU
   const hasSuccessor = check.facts.file?.services.some((name) => {
     const service = check.serviceNamed(name);
     const uses = service === undefined ? [] : storageUses(service, user.slot, record.node);
-    return uses.some(
-      ({ source, target, mount }) => source === record.source && target === user.target && !mount.ReadOnly,
-    );
+    const same = uses.filter(({ source }) => source === record.source);
+    return same.some(({ target }) => target === user.target) && same.some(({ mount }) => !mount.ReadOnly);
   });
   if (isInUse || !hasSuccessor) leave(check, record, user, isInUse);
 }

@@ -90,7 +90,9 @@ function refuseReplicas(check: Check, write: Write): void {
   const { service, mount, source, isShared } = write;
   const { Replicas } = service.spec;
   if (isPerReplica(mount) || (isGlobal(service.spec) ? !isShared : Replicas < 2)) return;
-  const isAdded = isNewWriter(check, write) || Replicas > allowedReplicas(check, service);
+  const previous = check.previous(service);
+  const isAdded =
+    previous === undefined || !wasMounted(previous, write) || Replicas > allowedReplicas(check, service);
   const refuse = (reason: string, remedy: string) =>
     check.refuse(
       service,

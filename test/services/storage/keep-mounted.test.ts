@@ -120,6 +120,11 @@ testCases({
     written(),
     deploy(mounting({ ...owned(), ReadOnly: true }), "pg"),
   ],
+  "a new name that reads the volume at its path, and writes to it at another": [
+    accepted,
+    written(),
+    deploy(mounting({ ...owned(), ReadOnly: true }, owned("data", "/mnt")), "pg"),
+  ],
   "a new name and volume, later on": [leavesData, written(), remove, deploy(newVolume, "pg")],
   "the next deploy after abandoning a removed service's data": [
     accepted,

@@ -320,6 +320,11 @@ testCases({
     deploy(web),
     update(two),
   ],
+  "updating the command of a file's replicas": [
+    accepted,
+    deploy({ ...web, ...two }),
+    update({ Container: specOf("db", { ...web, Args: ["tuned"] }).Container }),
+  ],
   "scaling down": [accepted, deploy({ ...web, Replicas: 3 }), update(two)],
   "giving replicas a volume with an update": [
     notInFile,

@@ -44,8 +44,10 @@ const restoreAnyBackup: Step = async (operator) => {
 
 /** A backup that is up to date gives no replica a reason to wait, even when it has to start again. */
 const restoreFreshBackup: Step = async (operator) => {
-  const names = (await operator.site.services()).map(({ Spec }) => Spec.Name);
-  const isHealthy = await operator.areHealthy(names);
+  const services = await operator.site.services();
+  const names = services.map(({ Spec }) => Spec.Name);
+  // An earlier restore may have left a running service that can't start again.
+  const isHealthy = (await operator.areHealthy(names)) && services.every(({ MissingData }) => !MissingData);
   await backUp(operator);
   await restore(operator, operator.backups.at(-1) ?? assert.fail("no backup was taken"));
   await crashTask(operator);

@@ -79,9 +79,13 @@ export class Oracle implements MachineObserver {
     return [...new Set(sources)].filter(isAnonymous);
   }
 
-  /** A path that no replica writes to is not storage. */
+  /** A path that no replica writes to is not storage. A service without replicas counts once it has written there. */
   isStorage(source: string): boolean {
-    const written = this.#services.filter((spec) => !isGlobal(spec)).flatMap(writableMounts);
+    const hasWritten = ({ Name }: ServiceSpec) =>
+      this.kept.all.some(({ service, mount }) => service === Name && overlap(mount.source, source));
+    const written = this.#services
+      .filter((spec) => !isGlobal(spec) && (spec.Replicas > 0 || hasWritten(spec)))
+      .flatMap(writableMounts);
     return !isPath(source) || written.some((mount) => overlap(mount.source, source));
   }
 

@@ -17,7 +17,7 @@ import {
   stackOf,
   writableMounts,
 } from "./specs.ts";
-import { isAnonymous, isPath } from "./storage.ts";
+import { isAnonymous, isPath, overlap } from "./storage.ts";
 
 export function mayRefuseChange(oracle: Oracle, change: Change): boolean {
   const before = oracle.services;
@@ -93,6 +93,13 @@ function lacksNode(oracle: Oracle, group: readonly ServiceSpec[], isForced: bool
   const anonymous = group.flatMap((spec) => oracle.anonymousOf(spec));
   if (sources.size === 0) return anonymous.some((source) => !isOnOneOf(oracle, source, eligible));
 
+  // The flag doesn't take a service from its data because of another one's constraints.
+  const isHeld = (holder: Machine, source: string) =>
+    oracle.services.some(
+      (old) =>
+        writableMounts(old).some((mount) => overlap(mount.source, source)) &&
+        group.some((spec) => spec.Name === old.Name && mayRunOn(spec, holder.name)),
+    );
   const required = new Set<Machine>();
   for (const source of [...sources, ...anonymous]) {
     const all = machines.filter((machine) => machine.hasData(source));
@@ -110,7 +117,7 @@ function lacksNode(oracle: Oracle, group: readonly ServiceSpec[], isForced: bool
     }
     for (const holder of holders)
       if (eligible.includes(holder)) required.add(holder);
-      else if (!isForced || !isPath(source)) return true;
+      else if (!isForced || !isPath(source) || isHeld(holder, source)) return true;
   }
   return eligible.length === 0 || required.size > 1;
 }
@@ -124,8 +131,12 @@ function isOnOneOf({ copies }: Oracle, source: string, machines: readonly Machin
 export function mayRefuseRun(oracle: Oracle, spec: ServiceSpec, run: Writer, optsIn: boolean): boolean {
   const isCopy = oracle.running.some((other) => sharingOf(run, other).length > 0);
   const group = isGlobal(spec) ? [spec] : groupOf(spec, oracle.services);
-  const mayBeStale =
-    oracle.wasRestored && namedMounts(spec).some(({ source }) => oracle.copies.hasOldCopy(source));
+  // The node refuses a copy that was moved away, even if its successor has been deleted.
+  const mayBeStale = namedMounts(spec).some(
+    ({ source }) =>
+      oracle.copies.hasOldCopy(source) &&
+      (oracle.wasRestored || oracle.copies.holderOf(source) === undefined),
+  );
   return (isCopy && !optsIn) || mayBeStale || lacksNode(oracle, group, false);
 }
 
