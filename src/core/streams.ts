@@ -12,7 +12,7 @@ export interface TerminalSize {
   readonly rows: number;
 }
 
-/** The connection to a local process that sees EOF when the connection closes. @internal */
+/** The connection to a local process that sees EOF when the connection closes. */
 export interface PipedInput {
   readonly descriptor: number | Duplex;
   /** Whether a disconnect can still lose input after the stream has finished. */
