@@ -62,7 +62,7 @@ export type RepairReport = z.infer<typeof RepairReport>;
 
 const ArgText = z.string().max(argLimits.characters);
 
-/** The result of one `weft doctor` check. */
+/** The result of one check. `Reason` is its cause, and `Args` are its facts. */
 export const Finding = z
   .strictObject({
     Code: z.enum(Object.keys(checkNames) as FindingCode[]), // Object.keys() widens the keys to string
@@ -73,11 +73,23 @@ export const Finding = z
     Subject: z.string().meta({ description: "What was checked, such as a network name. May be empty." }),
     Check: z.string(),
     Level: z.enum(["ok", "note", "warning", "problem"]),
+    Certainty: z.enum(["observed", "predicted", "suspected"]).meta({
+      description: "Whether weft saw it happen, derived it from the configuration, or only has signs of it.",
+    }),
+    Since: Time.optional().meta({ description: "When it began, if the check can tell." }),
     Found: z.string(),
     Advice: z.string().meta({ description: "Suggested action. Empty if none is needed." }),
   })
   .meta({ id: "Finding" });
 export type Finding = z.infer<typeof Finding>;
+
+/** An entry in the list of problems: a warning, a problem, or the note that a deploy is running. */
+export const Problem = Finding.extend({
+  Since: Time.meta({ description: "When it began, or else when the daemon first noticed it." }),
+  Nodes: z.array(z.string()).meta({ description: "The nodes that report it." }),
+  Services: z.array(z.string()).meta({ description: "The services that it is about." }),
+}).meta({ id: "Problem" });
+export type Problem = z.infer<typeof Problem>;
 
 /** An entry in the host or cluster event log. */
 export const Event = z

@@ -8,11 +8,14 @@ type Text = readonly [level: Finding["Level"], found: string, advice?: string];
 /** Formats a finding. Method syntax lets implementations accept a narrower type than `Args`. */
 type Render = { render(args: Args): Text }["render"];
 
-/** Creates a typed factory for `weft doctor` findings from a table of message formatters. */
-export function defineFindings<T extends Record<keyof T, Render>>(outcomes: T) {
+/** Creates a typed factory for findings from a table of message formatters. */
+export function defineFindings<T extends Record<keyof T, Render>>(
+  outcomes: T,
+  Certainty: Finding["Certainty"] = "observed",
+) {
   return <R extends keyof T & Reason>(reason: R, subject = "", ...rest: Parameters<T[R]>): Finding => {
     const args: Args = rest[0] ?? {};
-    return findingOf(reason, subject, args, outcomes[reason](args));
+    return { ...findingOf(reason, subject, args, outcomes[reason](args)), Certainty };
   };
 }
 
@@ -26,5 +29,6 @@ export function findingOf(Reason: Reason, Subject: string, args: Args, text: Tex
     if (typeof value === "object") Args[name] = value.slice(0, argLimits.items).map(truncate);
     else if (value !== undefined) Args[name] = typeof value === "string" ? truncate(value) : value;
   }
-  return { Code, Reason, Args, Subject, Check: checkNames[Code](Subject), Level, Found, Advice };
+  const Check = checkNames[Code](Subject);
+  return { Code, Reason, Args, Subject, Check, Level, Certainty: "observed", Found, Advice };
 }
