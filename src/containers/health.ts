@@ -7,6 +7,7 @@ import {
   isWeftError,
   type Job,
   messageOf,
+  privateText,
   unprintable,
   WeftError,
 } from "../core/index.ts";
@@ -138,7 +139,7 @@ export class HealthChecker {
     };
     const failed = (what: string, detail = printableLine(output.toString())): Outcome => ({
       kind: "failed",
-      reason: `unhealthy: health check ${what}${detail && `: ${detail}`}`,
+      reason: `unhealthy: health check ${what}${detail && `: ${privateText(detail)}`}`,
     });
     endAfter(launchMs + Timeout * 1000);
     try {

@@ -31,6 +31,7 @@ export * from "./plain-data.ts";
 export * from "./port-mapping.ts";
 export * from "./prefix.ts";
 export * from "./printable.ts";
+export * from "./private-text.ts";
 export * from "./programs.ts";
 export * from "./quantities.ts";
 export { setNewest } from "./set-newest.ts";

@@ -83,8 +83,8 @@ test("only consecutive failures make a task unhealthy", async () => {
 test("a health check failure includes the tail of the output as one printable line", async () => {
   for (const [output, detail] of [
     [["\n"], ""],
-    [["\x1b[31mno\x1b[0m\r\n", "\u202edata", "base\0\n"], ": no database"],
-    [["x".repeat(100_000), "end"], `: ${"x".repeat(297)}end`],
+    [["\x1b[31mno\x1b[0m\r\n", "\u202edata", "base\0\n"], ": “no database”"],
+    [["x".repeat(100_000), "end"], `: “${"x".repeat(297)}end”`],
   ] as const) {
     const { health } = healthOf([], {}, output);
     assert.equal(await health.untilUnhealthy(signal), `unhealthy: health check exited with code 9${detail}`);
@@ -126,5 +126,5 @@ test("a check that can't be launched is neither a pass nor a failure, and is rep
 
 test("a command that the image lacks fails its health check", async () => {
   const { health } = healthOf([new WeftError("COMMAND_NOT_FOUND", "no curl")], { Retries: 1 });
-  assert.equal(await health.untilUnhealthy(signal), "unhealthy: health check could not run: no curl");
+  assert.equal(await health.untilUnhealthy(signal), "unhealthy: health check could not run: “no curl”");
 });

@@ -5,7 +5,7 @@ import { lookup } from "node:dns/promises";
 import { mkdirSync } from "node:fs";
 import { getSystemErrorMap } from "node:util";
 import type { VolumeCreate } from "../../api/index.ts";
-import { messageOf, WeftError } from "../../core/index.ts";
+import { messageOf, privateText, WeftError } from "../../core/index.ts";
 import { isKernelError, sys } from "../../linux/kernel/index.ts";
 import { checkName } from "../../network/cnm/index.ts";
 
@@ -68,9 +68,13 @@ export async function mountVolume({ Name, Options }: VolumeCreate, point: string
     const reason = isKernelError(cause, "ENODEV")
       ? `the kernel does not support filesystem type ${type}`
       : words;
-    throw new WeftError("VOLUME_UNAVAILABLE", `cannot mount ${device} as volume ${Name}: ${reason}`, {
-      cause,
-    });
+    throw new WeftError(
+      "VOLUME_UNAVAILABLE",
+      `cannot mount ${privateText(device)} as volume ${Name}: ${reason}`,
+      {
+        cause,
+      },
+    );
   }
 }
 

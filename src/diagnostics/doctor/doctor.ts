@@ -22,9 +22,9 @@ import {
   findBinary,
   inspectProgram,
   isWeftError,
-  messageOf,
   ociRuntime,
   programs,
+  statusMessageOf,
   unlessError,
 } from "../../core/index.ts";
 import type { Publisher } from "../../engines/index.ts";
@@ -231,8 +231,8 @@ function daemonChecks(
 
 function jobFinding({ component, name, error }: FailingJob): Finding {
   return component === "cluster"
-    ? finding("cluster-job/failing", name, { error: messageOf(error) })
-    : finding("job/failing", `${component}: ${name}`, { error: messageOf(error) });
+    ? finding("cluster-job/failing", name, { error: statusMessageOf(error) })
+    : finding("job/failing", `${component}: ${name}`, { error: statusMessageOf(error) });
 }
 
 const missingLevels = { essential: "problem", major: "warning", optional: "note" } as const;

@@ -13,7 +13,7 @@ import {
   maxMessageLength,
   type NodeRecords,
 } from "../../cluster/index.ts";
-import { type Id, messageOf, WeftError, within } from "../../core/index.ts";
+import { type Id, statusMessageOf, WeftError, within } from "../../core/index.ts";
 import { reportTasks } from "../manager/routes.ts";
 import type { FilledTask } from "../model/placeholders.ts";
 import { LocalRestarts, type TaskReport } from "../model/protocol.ts";
@@ -93,7 +93,10 @@ export async function serveWithRestarts(
       await restart(context, task, signal);
     } catch (error) {
       signal.throwIfAborted();
-      end = { State: "failed", Message: `${crash.Message}, and failed to restart: ${messageOf(error)}` };
+      end = {
+        State: "failed",
+        Message: `${crash.Message}, and failed to restart: ${statusMessageOf(error)}`,
+      };
       continue;
     }
     putPermit(context, id, { started: clock.now(), failures, restarts });

@@ -13,6 +13,7 @@ import {
   KeyedLock,
   messageOf,
   runAll,
+  statusMessageOf,
   waitUntil,
 } from "../../core/index.ts";
 import { reportTasks } from "../manager/routes.ts";
@@ -247,7 +248,11 @@ export class TaskAgent {
         const hasExited = pid !== undefined && !processExists(pid) && !hasSlotVolumes;
         if (hasExited && context.hostShutdown.aborted) report({ State: "shutdown", Message: "" });
         if (failures >= maxFailures)
-          report({ State: "failed", Message: messageOf(error), IsUnconfirmed: !hasExited || undefined });
+          report({
+            State: "failed",
+            Message: statusMessageOf(error),
+            IsUnconfirmed: !hasExited || undefined,
+          });
         throw error;
       }
     };

@@ -21,6 +21,7 @@ import {
   type KeyedLock,
   messageOf,
   selectorsMayOverlap,
+  statusMessageOf,
   type TerminalSize,
   unlessAborted,
   WeftError,
@@ -199,7 +200,7 @@ async function serve(context: TaskContext, task: FilledTask, signal: AbortSignal
       // reschedules the task.
       const isFull = isWeftError(error, "DISK_FULL") || isWeftError(error, "ETCD_FULL");
       if (isManagerUnavailable(error) || isFull || signal.aborted) throw error;
-      return { State: "rejected", Message: messageOf(error) };
+      return { State: "rejected", Message: statusMessageOf(error) };
     }
   }
   // The client has disconnected, either just now or when the previous daemon stopped.

@@ -14,7 +14,7 @@ import {
   type NodeRpc,
   nodeTable,
 } from "../../cluster/index.ts";
-import { isWeftError, messageOf, WeftError } from "../../core/index.ts";
+import { isWeftError, statusMessageOf, WeftError } from "../../core/index.ts";
 import type { StoreReader, Transaction } from "../../core/store/index.ts";
 import { loginOfTask } from "../manager/service-secrets.ts";
 import { fillTask } from "../model/placeholders.ts";
@@ -76,7 +76,7 @@ async function runMove(context: MoveContext): Promise<void> {
     } catch (error) {
       signal.throwIfAborted();
       deadline ??= clock.monotonic() + retryWindowMs;
-      const reason = messageOf(error).slice(0, maxMessageLength);
+      const reason = statusMessageOf(error).slice(0, maxMessageLength);
       if (!isTransient(error) || clock.monotonic() >= deadline)
         return ifActive(context, (transaction, latest) =>
           abandonMove(transaction, latest, "failed", reason, clock.now()),

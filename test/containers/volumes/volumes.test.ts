@@ -107,7 +107,7 @@ volumeTest("rejects invalid volumes without leaking passwords in errors", async 
     [volume("b", { o: "bind" }), /requires both the type and device options/],
     [
       volume("c", { type: "none", device: "/no/folder", o: "bind" }),
-      /cannot mount \/no\/folder as volume c: .*no such file/i,
+      /cannot mount “\/no\/folder” as volume c: .*no such file/i,
     ],
     [
       volume("d", { type: "nofs", device: "//nas/x", o: "password=secret" }),

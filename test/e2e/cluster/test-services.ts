@@ -99,7 +99,7 @@ export async function checkFailureReasons(manager: TestNode, source: readonly st
       options: [...check, "echo no database >&2; exit 1"],
       script: "sleep 1d",
       message:
-        "unhealthy: health check exited with code 1: no database. It was never healthy. If it needs more time to start, raise start_period (--health-start-period)",
+        "unhealthy: health check exited with code 1: “no database”. It was never healthy. If it needs more time to start, raise start_period (--health-start-period)",
     },
   ];
   for (const { name, options, script, message } of cases) {
