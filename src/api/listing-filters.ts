@@ -58,7 +58,7 @@ export const identityKeys: Readonly<
 
 /**
  * Parses a regular expression with optional Go-style flags, such as `(?i)web`. Throws INVALID_OPTION. ReDoS
- * (`(a+)+$`) is not a concern, because socket access is already equivalent to root.
+ * (`(a+)+$`) is not a concern, because full access is equivalent to root, and read-only users' patterns are restricted.
  */
 function parsePattern(key: string, value: string): RegExp {
   const [, flags = "", pattern = ""] = /^(?:\(\?([ims]+)\))?(.*)$/s.exec(value) ?? [];

@@ -17,6 +17,11 @@ export function socketPath(run: string): string {
   return posix.join(run, "weft.sock");
 }
 
+/** Returns the path of the read-only users' socket next to `socket`. It is no longer, so it fits in sun_path too. */
+export function readOnlySocketOf(socket: string): string {
+  return socket.replace(/weft\.sock$/, "read.sock");
+}
+
 /** Returns the path of the read-only Docker API socket, used by Traefik and Prometheus. */
 export function discoverySocketPath(run: string): string {
   return posix.join(run, "discovery/docker.sock");

@@ -359,6 +359,10 @@ export const errorCatalog = {
     "Forbidden",
     "The user does not have permission to access the daemon socket. Run as root, or add the user to the socket's group.",
   ),
+  READ_ONLY: entry(
+    "Forbidden",
+    "The user has read-only access, and the request would make a change, send traffic or reveal a setting. Run as root, or add the user to the `weft` group.",
+  ),
   SSH_FAILED: entry(
     "Unavailable",
     "SSH could not log in to the host or run weft there, or the connection was lost. The message includes the SSH error.",

@@ -1,8 +1,26 @@
-import { readFileSync, statSync } from "node:fs";
+import { accessSync, constants, readFileSync, statSync } from "node:fs";
+import { readOnlySocketOf } from "./dirs.ts";
+import { systemCodeOf } from "./errors.ts";
 import { shellQuote } from "./shell-quote.ts";
 
 /** The group that owns the daemon's socket, if the group exists when the daemon starts. */
 export const socketGroup = "weft";
+
+/** Returns `socket`, or the read-only socket next to it if the current user may connect only to that one. */
+export function permittedSocket(socket: string): string {
+  const readOnly = readOnlySocketOf(socket);
+  return accessError(socket) === "EACCES" && accessError(readOnly) === undefined ? readOnly : socket;
+}
+
+/** Connecting to a socket requires write permission (unix(7)). */
+function accessError(socket: string): unknown {
+  try {
+    accessSync(socket, constants.W_OK);
+    return undefined;
+  } catch (error) {
+    return systemCodeOf(error);
+  }
+}
 
 /** Suggests how the current user can get access to `socket`, after a connection was denied. */
 export function howToGetAccess(socket: string, groupFile = "/etc/group"): string {
@@ -16,7 +34,10 @@ export function howToGetAccess(socket: string, groupFile = "/etc/group"): string
     owner === "root"
       ? `sudo groupadd -fr ${group} && sudo chgrp ${group} ${shellQuote(socket)} && ${join}`
       : join;
-  return `Run as root, or join the ${group} group, which grants root access: run \`${command}\` and log in again`;
+  const readers = groupWithAccess(readOnlySocketOf(socket), groupFile) ?? "root";
+  const readOnly =
+    readers === "root" || readers === owner ? "" : `. For read-only access, join ${readers} instead`;
+  return `Run as root, or join the ${group} group, which grants root access: run \`${command}\` and log in again${readOnly}`;
 }
 
 /** Returns the name of the group that may connect to `socket`, if there is one. */

@@ -128,6 +128,10 @@ export const DaemonConfig = z.strictObject({
     .default({})
     .describe("[Credential helpers](images.md#credential-helpers) to run for pulls, keyed by registry."),
   group: z.string().default("weft").describe("Group that can access the daemon socket."),
+  "read-only-group": z
+    .string()
+    .default("weft-readonly")
+    .describe("Group that has [read-only access](security.md#read-only-access)."),
   "metrics-addr": z
     .string()
     .regex(/^127\.0\.0\.1:[0-9]{1,5}$/, "must be 127.0.0.1:PORT")

@@ -1,7 +1,7 @@
 import { access } from "node:fs/promises";
 import { serveHttp } from "../api/index.ts";
 import { lowerOwnOomScore } from "../containers/runtime/index.ts";
-import { type Dirs, socketPath, weftVersion } from "../core/index.ts";
+import { type Dirs, readOnlySocketOf, socketPath, weftVersion } from "../core/index.ts";
 import { peerUid } from "../linux/kernel/index.ts";
 import { limitHeap } from "./limit-heap.ts";
 import { openHost } from "./open-host.ts";
@@ -59,6 +59,7 @@ export async function runDaemon(options: DaemonOptions): Promise<void> {
     const server = await serveHttp(service, {
       socketPath: socketPath(options.run),
       group: config.group,
+      readOnly: { socketPath: readOnlySocketOf(socketPath(options.run)), group: config["read-only-group"] },
       log,
       peerUid,
       observe: (...operation) => metrics.observe(...operation),

@@ -29,3 +29,16 @@ for (const [title, gid, mode, advice] of [
       chmodSync(socket, mode);
       assert.match(howToGetAccess(socket, groups), advice);
     }));
+
+test("the advice for a denied connection names the read-only group, once it exists", () =>
+  withDir(async (dir) => {
+    const [socket, readOnly, groups] = [`${dir}/weft.sock`, `${dir}/read.sock`, `${dir}/group`];
+    writeFileSync(groups, "root:x:0:\nreaders:x:12:\n");
+    for (const file of [socket, readOnly]) {
+      writeFileSync(file, "");
+      chmodSync(file, 0o660);
+    }
+    assert.match(howToGetAccess(socket, groups), /log in again$/);
+    chownSync(readOnly, 0, 12);
+    assert.match(howToGetAccess(socket, groups), /For read-only access, join readers instead$/);
+  }));

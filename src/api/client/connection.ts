@@ -11,6 +11,7 @@ import {
   isClientOnly,
   isWeftError,
   messageOf,
+  permittedSocket,
   remoteHostAdvice,
   systemCodeOf,
   tryParseJson,
@@ -122,7 +123,7 @@ export class ApiConnection {
   #connectionOptions(): http.RequestOptions {
     const server = this.#server;
     if ("connect" in server) return { createConnection: connectVia(server.connect, this.#signal) };
-    return { createConnection: () => net.connect(server.socketPath) };
+    return { createConnection: () => net.connect(permittedSocket(server.socketPath)) };
   }
 
   #failure(error: unknown): WeftError {

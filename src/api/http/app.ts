@@ -166,6 +166,7 @@ async function accept(context: AppContext, route: AnyRoute): Promise<unknown> {
   const logOutcome = log && uid !== undefined ? outcomeLogger(log, route, uid, reference) : undefined;
   let input: RouteInput<unknown, unknown> | undefined;
   try {
+    route.admit?.();
     checkUpgrade(exchange, route.response);
     input = await parseInput(context, route, reference);
     const result = await startStream(route.response, await run(route, input, context.env), exchange);

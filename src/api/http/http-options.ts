@@ -6,6 +6,8 @@ export interface HttpOptions {
    * Group that owns the socket file; `weft` by default. If the host has no such group, root owns the file.
    */
   readonly group?: string;
+  /** A second socket, which serves only what read-only users may see. None by default. */
+  readonly readOnly?: { readonly socketPath: string; readonly group: string };
   /** Group database; /etc/group by default. */
   readonly groupFile?: string;
   /** Metrics-only TCP port on 127.0.0.1; 0 picks a free port. Disabled by default. */

@@ -92,6 +92,8 @@ export type AnyRoute = Omit<HttpRoute<HostService>, "run" | "sensitive"> & {
     | ((input: RouteInput<unknown, unknown>, result: unknown) => LoggedNames | undefined);
   /** Set only by {@link dryRunRoute}. */
   readonly canDryRun?: true;
+  /** Throws to refuse a request before it is read or validated. */
+  admit?(): void;
   run(service: HostService, input: RouteInput<unknown, unknown>): unknown;
 };
 

@@ -3,11 +3,12 @@ import http from "node:http";
 import type { AddressInfo } from "node:net";
 import { socketGroup, systemClock, WeftError, within } from "../../core/index.ts";
 import type { HostService } from "../host-service.ts";
+import type { Application } from "./app.ts";
 import { ConnectionGuard } from "./connection-guard.ts";
 import { defaultLimits, type HttpLimits, type HttpLog, type HttpOptions } from "./http-options.ts";
 import { errorBody, jsonText, statusOf } from "./responses.ts";
 import { metricsType } from "./routes/host-routes.ts";
-import { hostApplication } from "./routes/index.ts";
+import { hostApplication, readOnlyApplication } from "./routes/index.ts";
 import { claimSocketPath, listenOnPath } from "./socket-file.ts";
 
 export interface HttpServer {
@@ -36,42 +37,42 @@ const backlog = 4096;
  * listening, INVALID_SOCKET_PATH, or a system error.
  */
 export async function serveHttp(service: HostService, options: HttpOptions): Promise<HttpServer> {
-  const { socketPath, log, peerUid, observe, metricsPort } = options;
+  const { socketPath, readOnly, log, peerUid, observe, metricsPort } = options;
   const { group = socketGroup, groupFile = "/etc/group" } = options;
   const limits = { ...defaultLimits, ...options.limits };
   await claimSocketPath(socketPath);
+  if (readOnly !== undefined) await claimSocketPath(readOnly.socketPath);
   const stop = new AbortController();
   setMaxListeners(0, stop.signal); // one listener per in-flight request
-  const main = newServer(limits, log);
-  hostApplication.serve(main.server, {
-    service,
-    limits,
-    log,
-    peerUid,
-    observe,
-    stop: stop.signal,
-    guard: main.guard,
-  });
+  const listeners: Listener[] = [];
+  const socketFiles = new DisposableStack();
+  // Each socket has its own connection limit, so that read-only users can't lock out the others.
+  const listen = async (application: Application, path: string, group: string) => {
+    const { server, guard } = newServer(limits, log);
+    application.serve(server, { service, limits, log, peerUid, observe, stop: stop.signal, guard });
+    listeners.push({ server, guard });
+    socketFiles.defer(await listenOnPath(server, path, { mode: 0o660, group, groupFile }, backlog));
+  };
 
-  let removeFile = () => {};
   let metrics: Listener | undefined;
   try {
-    removeFile = await listenOnPath(main.server, socketPath, { mode: 0o660, group, groupFile }, backlog);
+    await listen(hostApplication, socketPath, group);
+    if (readOnly !== undefined) await listen(readOnlyApplication, readOnly.socketPath, readOnly.group);
     if (metricsPort !== undefined) metrics = await listenForMetrics(service, metricsPort, limits, log);
   } catch (error) {
-    removeFile();
-    main.server.close();
+    socketFiles.dispose();
+    for (const { server } of listeners) server.close();
     throw error;
   }
   return {
     metricsPort: metrics === undefined ? undefined : (metrics.server.address() as AddressInfo).port, // a TCP address
     get connections() {
-      return main.guard.open;
+      return listeners.reduce((sum, { guard }) => sum + guard.open, 0);
     },
     async close(graceMs = 10_000, abortRequests) {
-      removeFile();
+      socketFiles.dispose();
       stop.abort();
-      await closeAll(metrics === undefined ? [main] : [main, metrics], graceMs, abortRequests);
+      await closeAll(metrics === undefined ? listeners : [...listeners, metrics], graceMs, abortRequests);
     },
   };
 }

@@ -3,7 +3,7 @@ import type { ServerHttp2Stream } from "node:http2";
 import net from "node:net";
 import type { Readable, Writable } from "node:stream";
 import { finished } from "node:stream/promises";
-import { howToGetAccess, howToStart, systemCodeOf, UnnamedFile } from "../../core/index.ts";
+import { howToGetAccess, howToStart, permittedSocket, systemCodeOf, UnnamedFile } from "../../core/index.ts";
 import {
   adviceHeader,
   connectionOver,
@@ -41,7 +41,7 @@ export async function serveConnections(socket: string, input: Readable, output: 
 }
 
 function connect(stream: ServerHttp2Stream, path: string): void {
-  const socket = net.connect({ path, allowHalfOpen: true });
+  const socket = net.connect({ path: permittedSocket(path), allowHalfOpen: true });
   stream.on("close", () => socket.destroy());
   socket.on("connect", () => {
     if (stream.closed) return;

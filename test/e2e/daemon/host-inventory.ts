@@ -149,7 +149,7 @@ function assertFiles({ root, run }: TestDaemon, all: readonly Container[], open:
     containers.filter((id) => !known.has(id)),
     [],
   );
-  assert.deepEqual(entries(run), ["discovery", "weft.sock"]);
+  assert.deepEqual(entries(run), ["discovery", "read.sock", "weft.sock"]);
 }
 
 function assertUnique(what: string, values: readonly string[]): void {

@@ -1,6 +1,7 @@
 import { OpenApiDocument } from "../../schema/index.ts";
 import { Application } from "../app.ts";
 import { openApiDocument } from "../openapi.ts";
+import { readOnlyRoute } from "../read-only/read-only-route.ts";
 import { type AnyRoute, route } from "../route.ts";
 import { channelRoutes } from "./channel-routes.ts";
 import { clusterRoutes } from "./cluster-routes.ts";
@@ -56,3 +57,6 @@ export function openApi(): Record<string, unknown> {
 
 /** Handles requests on the daemon's Unix socket. */
 export const hostApplication = new Application(routes);
+
+/** Handles requests on the socket for read-only users. */
+export const readOnlyApplication = new Application(routes.map(readOnlyRoute));
