@@ -29,7 +29,7 @@ export interface StoreReport {
  * Matches the entries that weft creates in its root and run directories. The two may be the same directory.
  */
 const ownEntries =
-  /^(store|etcd|containers|images|shipped|volumes|files|run|lock|drivers\.json|weft\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|backup-.*|probe-.*)$/;
+  /^(store|etcd|containers|images|shipped|volumes|files|run|lock|drivers\.json|(weft|read)\.sock(\..*)?|discovery|starting|daemon\.log(\.1)?|backup-.*|probe-.*)$/;
 
 /** Present when the directory is the root of an ext4 file system. Never deleted. */
 const lostAndFound = "lost+found";
