@@ -92,9 +92,8 @@ export class HostExplain implements ExplainOperations {
     );
   }
 
-  async trace(request: TraceRequest): Promise<Trace> {
-    const { trace, evidence } = await diagnose(this.#init, request);
-    return request.Verbose ? { ...trace, Evidence: evidence } : trace;
+  trace(request: TraceRequest): Promise<Trace> {
+    return diagnose(this.#init, request);
   }
 
   traceInbound(request: InboundTraceRequest, signal: AbortSignal): AsyncIterable<InboundTraceProgress> {

@@ -48,6 +48,7 @@ export const checkNames = {
   program: (subject) => subject,
   "published-ports": (subject) => `published ports: ${subject}`,
   service: (subject) => `service ${subject}`,
+  trace: () => "trace",
   unchecked: (subject) => subject,
   underlay: (subject) => `underlay: ${subject}`,
   "upstream-dns": () => "upstream DNS",

@@ -33,7 +33,7 @@ export async function checkName(
   const { result, addresses, search } = target.lookup;
   const node = deps.node.nodeRpc.hostnameOf(source.node);
   const name = source.container ?? node;
-  const origin = { name, node, isHost: source.container === undefined, isTask: /\.[0-9a-f]{12}$/.test(name) };
+  const origin = { name, node, isHost: source.container === undefined, isTask: target.isTask === true };
   const isUnresolved = addresses.length === 0;
   const mayBeShadowed = (result === "hosts" || result === "dns") && !origin.isHost && !to.includes(".");
   const idleMs = isUnresolved || search?.isWildcard ? rpcTimeoutMs : briefTimeoutMs;

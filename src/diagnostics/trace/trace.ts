@@ -1,7 +1,7 @@
 // A trace resolves the name, follows one probe to each backend, and then runs the checks that a single small
 // packet can't replace. It stops at the first failure. What it can't check is listed as unverified.
 
-import type { Trace, TraceHop } from "../../api/index.ts";
+import { defineFindings, type Finding, type TraceHop } from "../../api/index.ts";
 import { isLoopback, WeftError } from "../../core/index.ts";
 import { requireFeatures } from "../../linux/facts/index.ts";
 import { formatSocketAddress } from "../../network/ports/index.ts";
@@ -11,19 +11,45 @@ import { checkHttp, statusText } from "./checks/http.ts";
 import { checkLoss } from "./checks/loss.ts";
 import { checkConnections, checkServers } from "./checks/servers.ts";
 import { checkSize } from "./checks/size.ts";
+import {
+  aside,
+  causeOf,
+  type Diagnosis,
+  diagnosisOf,
+  failureFinding,
+  followedBy,
+  precededBy,
+} from "./diagnosis.ts";
 import type { TraceDeps } from "./node/trace-deps.ts";
 import { rpcTimeoutMs, type TraceSource } from "./probing/find.ts";
-import { callSource, createProber, failed, worstOf } from "./probing/prober.ts";
+import { callSource, createProber, worstOf } from "./probing/prober.ts";
 import { attemptsRpc } from "./protocol/application-rpcs.ts";
 import type { HttpOutcome } from "./protocol/evidence.ts";
 import { resolveRpc, type TargetRequest, type TraceTarget } from "./protocol/rpcs.ts";
-import type { Evidence, TraceFailure } from "./verdict/trace-context.ts";
+import { rank, render, verdictOf } from "./report.ts";
 import { destinationsOf, evaluateTrace, proxyReached } from "./verdict/verdict.ts";
 
-/** A trace and the evidence it was derived from. */
-export interface TraceResult {
-  readonly trace: Trace;
-  readonly evidence?: Evidence | undefined;
+const finding = defineFindings({
+  "trace/service-reachable": (a: { client: string; service: string; tasks: number; target: string }) => [
+    "ok",
+    `${a.client} can reach service ${a.service} (${a.tasks} tasks) at ${a.target}.`,
+  ],
+  "trace/responded": (a: { status: number }) => ["ok", `It responded with ${statusText(a.status)}.`],
+  "trace/through-proxy": () => ["ok", "The probe reaches weft's proxy."],
+  "trace/silent-dns-server": (a: { message: string; advice: string }) => ["note", a.message, a.advice],
+  "trace/also-ipv6": (a: { name: string; error: string | undefined }) => [
+    "warning",
+    `IPv4 works, but ${a.name} also has an IPv6 address, which many clients try first.${a.error ? ` Those that don't fall back to IPv4 fail: ${a.error}` : ""}`,
+  ],
+  "trace/http/diverted": (a: { client: string; to: string; scheme: string; address: string }) => [
+    "problem",
+    `${a.client} can reach ${a.to} directly, but it sets ${a.scheme}_proxy, so most HTTP clients send this request to ${a.address} instead. A proxy outside the network cannot reach ${a.to}.`,
+    `Add ${a.to} to no_proxy and NO_PROXY in the environment of ${a.client}.`,
+  ],
+});
+
+/** The diagnosis of one connection, and what later steps need to know about it. */
+export interface TraceResult extends Diagnosis {
   /** Whether the probes used IPv4 for a name that also has an IPv6 address. */
   readonly alsoIpv6?: boolean | undefined;
   /** How the source resolved the destination. */
@@ -54,15 +80,14 @@ export async function traceConnection(
     throw new WeftError("INVALID_REQUEST", "an HTTP trace requires a TCP port");
   if (source.node === deps.node.nodeRpc.own) requireFeatures(deps.facts, "weft trace", "nftables trace");
   const traced = await traceFrom(deps, source, request);
-  if (!traced.trace.Reachable || !traced.alsoIpv6) return traced;
+  if (causeOf(traced) || !traced.alsoIpv6) return traced;
 
   // Many clients try IPv6 first. Most fall back to IPv4 on an error, but hang if packets are dropped.
-  const { trace, evidence } = await traceFrom(deps, source, { ...request, IPv6: true });
-  if (trace.Reachable || (trace.Cause === "no-route" && evidence?.outcome.result === "error")) return traced;
-  const hint = `IPv4 works, but ${request.To} also has an IPv6 address, which many clients try first.`;
-  return evidence?.outcome.result === "error"
-    ? withFindings(traced, [`${hint} Those that don't fall back to IPv4 fail: ${trace.Verdict}`])
-    : withFindings({ trace, evidence }, [hint]);
+  const ipv6 = await traceFrom(deps, source, { ...request, IPv6: true });
+  const [cause, isError] = [causeOf(ipv6), ipv6.evidence?.outcome.result === "error"];
+  if (cause === undefined || (cause === "no-route" && isError)) return traced;
+  const error = isError ? verdictOf(ipv6) : undefined;
+  return precededBy([finding("trace/also-ipv6", "", { name: request.To, error })], isError ? traced : ipv6);
 }
 
 /** Traces one address family. `isFromProxy` is set for the leg that starts at weft's own proxy. */
@@ -81,9 +106,10 @@ export async function traceFrom(
   } as const;
   const [target] = await callSource(deps, source, resolveRpc, { ...sender, to: To, isIpv6: request.IPv6 }, 1);
   const { hops, failure, suspicion, silentServer } = await checkName(deps, source, To, target);
-  const Unverified = proxyWarning(request, target);
+  const unverified = proxyWarning(request, target);
   if (failure !== undefined) {
-    if (silentServer === undefined) return { target, trace: { ...failed(failure, hops), Unverified } };
+    const unresolved = { target, findings: [failureFinding(failure)], hops, unverified };
+    if (silentServer === undefined) return unresolved;
     const { address, protocol } = silentServer;
     const query = {
       From: request.From,
@@ -93,10 +119,13 @@ export async function traceFrom(
       IPv6: false,
       Verbose: false,
     };
-    const { trace } = await traceFrom(deps, silentServer.source, query);
-    const advice = trace.Reachable || trace.Cause === "not-seen" ? failure.advice : trace.Advice;
-    const verdict = `${failure.verdict} ${trace.Verdict}`;
-    return { target, trace: { ...failed({ ...failure, verdict, advice }, hops), Unverified } };
+    const {
+      Cause = "not-seen",
+      Verdict,
+      Advice,
+    } = render(rank([await traceFrom(deps, silentServer.source, query)]));
+    const facts = { message: Verdict, advice: Cause === "not-seen" ? "" : Advice };
+    return followedBy(unresolved, [finding("trace/silent-dns-server", address, facts)]);
   }
 
   const prober = createProber(deps, sender, target.nodes, request.Verbose);
@@ -109,21 +138,22 @@ export async function traceFrom(
   if (shown === undefined) throw new WeftError("NODE_UNREACHABLE", `${request.From} did not send any probes`);
   const ctx = { request, target, prober, probes, shown };
   const checked = (isFromProxy ? undefined : await throughProxy(deps, ctx)) ?? (await runChecks(deps, ctx));
-  const { trace, evidence } = checked;
-  const Hops = [...hops, ...trace.Hops];
-  const diverted = trace.Reachable ? await divertedToProxy(deps, source, request, target) : undefined;
-  if (diverted !== undefined) return { trace: failed(diverted, Hops), evidence };
+  const cause = causeOf(checked);
+  const path = { hops: [...hops, ...(checked.hops ?? [])], evidence: checked.evidence };
+  const diverted = cause ? undefined : await divertedToProxy(deps, source, request, target);
+  if (diverted !== undefined) return { ...path, findings: [diverted] };
   const result = {
     ...checked,
-    trace: { ...trace, Hops, Unverified: [...Unverified, ...(trace.Unverified ?? [])] },
+    ...path,
+    unverified: [...unverified, ...(checked.unverified ?? [])],
     target,
     alsoIpv6: target.lookup.alsoIpv6,
   };
   if (suspicion === undefined) return result;
   // A questionable address explains a failure, unless a rule blocks the connection anyway.
-  return trace.Reachable || trace.Cause === "firewall" || trace.Cause === "policy"
-    ? withFindings(result, [`${suspicion.verdict} ${suspicion.advice}`])
-    : withFindings({ trace: failed(suspicion, Hops), evidence }, [`After that: ${trace.Verdict}`]);
+  return cause === undefined || cause === "firewall" || cause === "policy"
+    ? precededBy([aside(`${suspicion.verdict} ${suspicion.advice}`)], result)
+    : { ...path, findings: [failureFinding(suspicion), aside(`After that: ${verdictOf(checked)}`)] };
 }
 
 /** Runs the checks in order, so that a cause is reported rather than its symptoms. */
@@ -141,34 +171,39 @@ async function runChecks(deps: TraceDeps, ctx: CheckContext): Promise<TraceResul
 
   const { trace, evidence } = results.at(-1)?.failure ?? ctx.shown;
   const all = (key: "verified" | "unverified" | "findings") => results.flatMap((result) => result[key] ?? []);
-  const Timings = results.find(({ timings }) => timings)?.timings;
-  const reaches = (trace.Reachable && trace.Advice === "" && serviceVerdict(ctx)) || trace.Verdict;
   const http = results.find((result) => result.http)?.http;
-  const Verdict =
-    trace.Reachable && http?.status ? `${reaches} It responded with ${statusText(http.status)}.` : reaches;
-  const summary = { ...trace, Verdict, Verified: all("verified"), Unverified: all("unverified"), Timings };
-  const result = {
-    trace: summary,
-    evidence,
+  const path = diagnosisOf(trace, evidence);
+  const ofService = trace.Reachable && trace.Advice === "" ? serviceReached(ctx) : undefined;
+  return {
+    ...path,
+    findings: [
+      ...[...tally(ctx), ...all("findings")].map(aside),
+      ...(ofService ? [ofService, ...trace.OtherFindings.map(aside)] : path.findings),
+      ...(trace.Reachable && http?.status ? [finding("trace/responded", "", { status: http.status })] : []),
+    ],
+    verified: all("verified"),
+    unverified: all("unverified"),
+    timings: results.find(({ timings }) => timings)?.timings,
     http,
     requestedAt,
     servers: serversOf(ctx),
     serverError: results.at(-1)?.serverError,
   };
-  return withFindings(result, [...tally(ctx), ...all("findings")]);
 }
 
 /** Names a service with several tasks, rather than the task that happened to get the first probe. */
-function serviceVerdict({
+function serviceReached({
   request: { To, Port },
   target: { service },
   shown,
-}: CheckContext): string | undefined {
+}: CheckContext): Finding | undefined {
   if (service === undefined || service.tasks < 2) return undefined;
   const { container, nodes, protocol } = shown.evidence;
   const target =
     Port === undefined ? `${To} (ping)` : `${To.includes(":") ? `[${To}]` : To}:${Port}/${protocol}`;
-  return `${container || nodes[0]?.name} can reach service ${service.name} (${service.tasks} tasks) at ${target}.`;
+  const { name, tasks } = service;
+  const client = container || (nodes[0]?.name ?? "");
+  return finding("trace/service-reachable", name, { client, service: name, tasks, target });
 }
 
 function serversOf({ probes }: CheckContext): readonly TraceSource[] {
@@ -203,22 +238,21 @@ async function throughProxy(deps: TraceDeps, ctx: CheckContext): Promise<TraceRe
   const toProxy = shown.trace.Hops.filter(
     ({ Direction, Step }) => Direction === "forward" && Step !== "lost",
   );
-  const Hops = [...toProxy, hop, ...onward.trace.Hops];
-  if (!onward.trace.Reachable) return { ...onward, trace: { ...onward.trace, Hops } };
+  const hops = [...toProxy, hop, ...(onward.hops ?? [])];
+  if (causeOf(onward)) return { ...onward, hops };
 
   // The host can reach the backend, but that doesn't prove that the proxy served this client.
   if (idle?.result === "reset") {
     const evidence = { ...shown.evidence, outcome: idle };
-    return { evidence, trace: evaluateTrace(evidence, request.Verbose) };
+    return diagnosisOf(evaluateTrace(evidence, request.Verbose), evidence);
   }
   const direct = await runChecks(deps, { ...ctx, target: { ...ctx.target, service: undefined } }); // the proxy is one server
-  if (!direct.trace.Reachable) return { ...direct, servers: onward.servers };
-  const Verdict = `The probe reaches weft's proxy, and ${onward.trace.Verdict}`;
-  const Unverified = [...new Set([direct, onward].flatMap(({ trace }) => trace.Unverified ?? []))];
-  return withFindings(
-    { ...onward, trace: { ...direct.trace, Verdict, Hops, Unverified } },
-    onward.trace.OtherFindings,
-  );
+  if (causeOf(direct)) return { ...direct, servers: onward.servers };
+  const { verified, timings } = direct;
+  const rest = direct.findings.filter(({ Reason }) => Reason !== "trace/reachable");
+  const findings = [finding("trace/through-proxy", name), ...onward.findings, ...rest];
+  const unverified = [direct, onward].flatMap((one) => one.unverified ?? []);
+  return { ...onward, findings, hops, verified, unverified, timings };
 }
 
 /** Clients disagree on which proxy variables they honor, so the trace can't follow them. */
@@ -236,7 +270,7 @@ async function divertedToProxy(
   source: TraceSource,
   { From, To, Http }: TargetRequest,
   { proxies, lookup }: TraceTarget,
-): Promise<TraceFailure | undefined> {
+): Promise<Finding | undefined> {
   const proxy = proxies.find(({ scheme }) => Http?.TLS === (scheme === "https"));
   if (proxy === undefined || lookup.result !== "records") return undefined;
   const to = proxy.address.replace(/:\d+$/, "").replace(/^\[|\]$/g, "");
@@ -248,18 +282,7 @@ async function divertedToProxy(
     1,
   );
   if (found.lookup.result === "records" || found.lookup.addresses.some(isLoopback)) return undefined;
-  return {
-    cause: "http",
-    verdict: `${From} can reach ${To} directly, but it sets ${proxy.scheme}_proxy, so most HTTP clients send this request to ${proxy.address} instead. A proxy outside the network cannot reach ${To}.`,
-    advice: `Add ${To} to no_proxy and NO_PROXY in the environment of ${From}.`,
-  };
-}
-
-export function withFindings(result: TraceResult, findings: readonly string[]): TraceResult {
-  return {
-    ...result,
-    trace: { ...result.trace, OtherFindings: [...findings, ...result.trace.OtherFindings] },
-  };
+  return finding("trace/http/diverted", To, { client: From, to: To, ...proxy });
 }
 
 /** Says how many of several probes failed. */

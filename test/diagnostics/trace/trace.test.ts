@@ -7,17 +7,19 @@ import { parseAddress } from "../../../src/core/index.ts";
 import { proxiesFor } from "../../../src/diagnostics/trace/node/client-settings.ts";
 import type { NodeReport } from "../../../src/diagnostics/trace/protocol/evidence.ts";
 import type * as rpcs from "../../../src/diagnostics/trace/protocol/rpcs.ts";
+import { rank, render } from "../../../src/diagnostics/trace/report.ts";
 import { traceConnection } from "../../../src/diagnostics/trace/trace.ts";
 import { type Network, type Sent, simulate } from "./simulated-nodes.ts";
 import { summaryOf } from "./trace-lab.ts";
 
 async function traceIn(network: Network, request: object = {}) {
   const { deps, sent, legs, driftChecks } = simulate(network);
-  const { trace } = await traceConnection(deps, { node: deps.node.nodeRpc.own, container: "a" }, {
+  const result = await traceConnection(deps, { node: deps.node.nodeRpc.own, container: "a" }, {
     To: "b",
     ...TraceRequest.parse({ From: "a", Port: 7777 }),
     ...request,
   } as rpcs.TargetRequest);
+  const trace = render(rank([result]));
   return {
     ...trace,
     sent,

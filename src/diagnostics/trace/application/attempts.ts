@@ -1,14 +1,39 @@
 // Reads the attempts that containers have failed to make, and repeats them as probes.
 
-import type { TraceRequest } from "../../../api/index.ts";
+import { defineFindings, type Finding, type TraceRequest } from "../../../api/index.ts";
 import { attemptKey, attemptText, type FailedAttempt, isRepeated } from "../../../policy/index.ts";
+import { causeOf, type Diagnosis, followedBy, precededBy } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import { rpcTimeoutMs, type TraceSource } from "../probing/find.ts";
-import { callSource, failed } from "../probing/prober.ts";
+import { callSource } from "../probing/prober.ts";
 import { attemptsRpc } from "../protocol/application-rpcs.ts";
 import { resolveRpc, type TargetRequest } from "../protocol/rpcs.ts";
 import { type TraceResult, traceConnection } from "../trace.ts";
 import { explainDeadEnd } from "./dead-end.ts";
+import { attemptFinding } from "./dead-end-findings.ts";
+
+const finding = defineFindings({
+  "trace/other-attempt": (a: { client: string; message: string; isOver: boolean }) => [
+    "warning",
+    `${a.client} failed to ${a.message}.${a.isOver ? " That works now." : ""}`,
+  ],
+  "trace/app-failing/intermittent": (a: { server: string }) => [
+    "problem",
+    "That fails only some of the time, and a probe has just got through.",
+    `The server may be restarting or overloaded. Check the logs of ${a.server}.`,
+  ],
+  "trace/app-failing/unlike-probe": () => [
+    "problem",
+    "It is still failing, although a probe from the same container gets through.",
+    "The server may be overloaded, or a rule may match the application's user or source port. To see its packets, run `weft capture`.",
+  ],
+  "trace/old-address": () => ["note", "That is an old address."],
+  "trace/app-failing/old-address": (a: { client: string; name: string; addresses: readonly string[] }) => [
+    "problem",
+    `That is an old address: ${a.name} is now at ${a.addresses.join(", ")}, which works.`,
+    `Restart or reload ${a.client}, and configure it to resolve names again when they change (in nginx, \`resolver 127.0.0.11\` with the name in a variable).`,
+  ],
+});
 
 /** How many attempts are probed in search of one that still fails, and how many others are listed. */
 const maxProbed = 10;
@@ -57,35 +82,39 @@ export function targetRequest({ From, Verbose }: TraceRequest, To: string, Port?
   return { From, To, Port, Protocol: "tcp", IPv6: false, Verbose };
 }
 
-/** Describes the first few attempts, for use as findings. */
-export function mentionsOf(attempts: readonly Observed[]): readonly string[] {
-  return attempts.slice(0, maxMentioned).map(observedText);
+/** Lists the first few attempts beside the verdict. */
+export function mentionsOf(attempts: readonly Observed[], isOver = false): readonly Finding[] {
+  return attempts
+    .slice(0, maxMentioned)
+    .map(({ source: { container: client = "" }, attempt }) =>
+      finding("trace/other-attempt", client, { client, message: attemptText(attempt), isOver }),
+    );
 }
 
-function observedText({ source, attempt }: Observed): string {
-  return `${source.container} failed to ${attemptText(attempt)}.`;
-}
-
-/** Probes attempts in order until one still fails. `findings` describe the others. */
+/** Probes attempts in order until one still fails, and mentions the others. */
 export async function probeAttempts(
   deps: TraceDeps,
   attempts: readonly Observed[],
   request: TraceRequest,
-): Promise<{ readonly result?: TraceResult; readonly findings: readonly string[] }> {
+): Promise<Diagnosis> {
   const distinct = attempts.filter(
     (one, at) => attempts.findIndex(({ attempt }) => attemptKey(attempt) === attemptKey(one.attempt)) === at,
   );
-  const findings: string[] = [];
+  const over: Finding[] = [];
   for (const [at, one] of distinct.slice(0, maxProbed).entries()) {
     const result = await probeAttempt(deps, one, request);
-    if (result !== undefined)
+    if (result !== undefined) {
+      const { findings, hops, evidence } = result;
+      const lead = attemptFinding(one.source.container ?? "", one.attempt);
       return {
-        result,
-        findings: [...findings, ...mentionsOf(distinct.slice(at + 1))],
+        findings: [lead, ...findings, ...over, ...mentionsOf(distinct.slice(at + 1))],
+        hops,
+        evidence,
       };
-    findings.push(`${observedText(one)} That works now.`);
+    }
+    over.push(...mentionsOf([one], true));
   }
-  return { findings };
+  return { findings: over };
 }
 
 /** Repeats an attempt as a probe. Returns undefined if the failure is over. */
@@ -93,12 +122,8 @@ async function probeAttempt(
   deps: TraceDeps,
   observed: Observed,
   request: TraceRequest,
-): Promise<TraceResult | undefined> {
+): Promise<Diagnosis | undefined> {
   const { source, attempt } = observed;
-  const withLead = (result: TraceResult, verdict = result.trace.Verdict): TraceResult => ({
-    evidence: result.evidence,
-    trace: { ...result.trace, Verdict: `${observedText(observed)} ${verdict}`, Verified: [], Unverified: [] },
-  });
   const { name } = attempt;
   const port = attempt.outcome === "unresolved" ? undefined : attempt.port;
   const [current] =
@@ -113,44 +138,38 @@ async function probeAttempt(
         );
   const addresses = current?.lookup.addresses ?? [];
   if (attempt.outcome === "unresolved")
-    return addresses.length > 0
-      ? undefined
-      : withLead(await traceTarget(deps, source, targetRequest(request, attempt.name)));
+    return addresses.length > 0 ? undefined : traceTarget(deps, source, targetRequest(request, attempt.name));
 
   const probed = await traceTarget(deps, source, targetRequest(request, attempt.address, attempt.port));
-  if (probed.trace.Reachable) {
-    if (attempt.isIntermittent) {
-      const verdict = "That fails only some of the time, and a probe has just got through.";
-      const advice = `The server may be restarting or overloaded. Check the logs of ${probed.servers?.[0]?.container ?? name ?? attempt.address}.`;
-      return withLead({ trace: failed({ cause: "app-failing", verdict, advice }, []) });
-    }
+  if (causeOf(probed) === undefined) {
+    const server = probed.servers?.[0]?.container ?? name ?? attempt.address;
+    if (attempt.isIntermittent)
+      return { findings: [finding("trace/app-failing/intermittent", server, { server })] };
     if (countIn((await observe(deps, [source])).failed, observed) <= attempt.count) return undefined;
-    const verdict = "It is still failing, although a probe from the same container gets through.";
-    const advice =
-      "The server may be overloaded, or a rule may match the application's user or source port. To see its packets, run `weft capture`.";
-    return withLead({ trace: failed({ cause: "app-failing", verdict, advice }, probed.trace.Hops) });
+    return { findings: [finding("trace/app-failing/unlike-probe", server)], hops: probed.hops };
   }
   const isStale =
     name !== undefined && !attempt.address.includes(":") && !addresses.includes(attempt.address);
-  if (!isStale) return withLead(probed);
+  if (!isStale) return probed;
 
   // Public names rotate between addresses, so an old one only explains the failure if the new one works.
   const byName = await traceTarget(deps, source, targetRequest(request, name, attempt.port));
-  if (!byName.trace.Reachable)
+  if (causeOf(byName))
     return name.includes(".") && addresses.length > 0
-      ? withLead(probed)
-      : withLead(byName, `That is an old address. ${byName.trace.Verdict}`);
-  const verdict = `That is an old address: ${name} is now at ${addresses.join(", ")}, which works.`;
-  const advice = `Restart or reload ${source.container}, and configure it to resolve names again when they change (in nginx, \`resolver 127.0.0.11\` with the name in a variable).`;
-  return withLead({ ...probed, trace: failed({ cause: "app-failing", verdict, advice }, probed.trace.Hops) });
+      ? probed
+      : precededBy([finding("trace/old-address", name)], byName);
+  const facts = { client: source.container ?? "", name, addresses };
+  return { ...probed, findings: [finding("trace/app-failing/old-address", name, facts)] };
 }
 
-/** Traces one destination, and explains a dead end. */
+/** Traces one destination, and explains a dead end. A server error is not one, since the request went on from there. */
 export async function traceTarget(
   deps: TraceDeps,
   source: TraceSource,
   request: TargetRequest,
 ): Promise<TraceResult> {
   const result = await traceConnection(deps, source, request);
-  return { ...result, trace: await explainDeadEnd(deps, source, request, result) };
+  return result.serverError
+    ? result
+    : followedBy(result, await explainDeadEnd(deps, source, request, result));
 }

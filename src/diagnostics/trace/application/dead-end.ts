@@ -1,9 +1,10 @@
 // A packet trace ends where the packet did. This step adds what weft knows about that place: whether the
 // destination is running, what it last said, and who else might be the intended server.
 
-import type { Trace } from "../../../api/index.ts";
+import type { Finding, TraceCause } from "../../../api/index.ts";
 import { type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { Services } from "../../../services/index.ts";
+import { causeOf, type Diagnosis } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { TraceSource } from "../probing/find.ts";
 import { type Neighbor, neighborsRpc, stateRpc } from "../protocol/application-rpcs.ts";
@@ -11,38 +12,39 @@ import type { TargetRequest } from "../protocol/rpcs.ts";
 import type { TraceResult } from "../trace.ts";
 import { contextOf, type Evidence } from "../verdict/trace-context.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
-import { type Subject, withDeadEnd } from "./dead-end-text.ts";
+import { deadEndFindings, type Subject } from "./dead-end-findings.ts";
 
 /** A node that doesn't respond only means less detail. */
 const idleMs = 3000;
 
-/** Adds the destination's state and the source's neighbors to a failed trace. Never fails. */
+/** Explains a failed trace by the destination's state and the source's neighbors. Never fails. */
 export async function explainDeadEnd(
   deps: TraceDeps,
   source: TraceSource,
   { To, Port, Protocol }: TargetRequest,
-  { trace, evidence, target }: TraceResult,
-): Promise<Trace> {
-  if (trace.Reachable || target === undefined) return trace;
+  result: TraceResult,
+): Promise<readonly Finding[]> {
+  const [{ evidence, target }, cause] = [result, causeOf(result)];
+  if (cause === undefined || target === undefined) return [];
   const { final } = evidence ? destinationsOf(evidence) : {};
   const isUnresolved = target.lookup.addresses.length === 0;
   const isToItself = source.container !== undefined && target.lookup.addresses.some(isLoopback);
   const route = evidence && contextOf(evidence).source?.routes.find(({ to }) => to === evidence.address);
-  const isUnusedAddress = trace.Cause === "no-route" && route !== undefined && route.gateway === undefined;
-  const isVacant = isUnresolved ? trace.Cause === "unknown-name" && !To.includes(".") : isUnusedAddress;
+  const isUnusedAddress = cause === "no-route" && route !== undefined && route.gateway === undefined;
+  const isVacant = isUnresolved ? cause === "unknown-name" && !To.includes(".") : isUnusedAddress;
   const needsNeighbors =
-    source.container !== undefined && Protocol === "tcp" && (isVacant || trace.Cause === "no-listener");
+    source.container !== undefined && Protocol === "tcp" && (isVacant || cause === "no-listener");
 
   const findSubject = () =>
     isUnresolved
       ? describe(deps, serviceBehind(deps, To, target.networks) ?? To)
-      : describeServer(deps, trace, evidence, target.service?.name);
+      : describeServer(deps, cause, evidence, target.service?.name);
   const [subject, neighbors] = await Promise.all([
     isToItself ? undefined : findSubject(),
     needsNeighbors ? neighborsOf(deps, source.node, target.networks, Port, final) : [],
   ]);
   const client = source.container ?? deps.node.nodeRpc.hostnameOf(source.node);
-  return withDeadEnd(trace, {
+  return deadEndFindings(cause, {
     client,
     to: To,
     port: Port,
@@ -55,24 +57,29 @@ export async function explainDeadEnd(
 }
 
 /** Like {@link explainDeadEnd}, for a client outside the cluster, which has no names or neighbors. */
-export async function explainServer(deps: TraceDeps, trace: Trace, evidence: Evidence): Promise<Trace> {
-  if (trace.Reachable) return trace;
+export async function explainServer(
+  deps: TraceDeps,
+  path: Diagnosis,
+  evidence: Evidence,
+): Promise<readonly Finding[]> {
+  const cause = causeOf(path);
+  if (cause === undefined) return [];
   const { address, port, nodes } = evidence;
-  const subject = await describeServer(deps, trace, evidence, nodes[0]?.report?.meshService);
+  const subject = await describeServer(deps, cause, evidence, nodes[0]?.report?.meshService);
   const end = { client: "", to: "", port, address, isToItself: false, isVacant: false, neighbors: [] };
-  return withDeadEnd(trace, { ...end, subject });
+  return deadEndFindings(cause, { ...end, subject });
 }
 
 /** Describes the container that a probe arrived in, or else the service that had no task for it. */
 async function describeServer(
   deps: TraceDeps,
-  trace: Trace,
+  cause: TraceCause,
   evidence: Evidence | undefined,
   service: string | undefined,
 ) {
   const { receiver } = evidence ? destinationsOf(evidence) : {};
   if (receiver?.container) return describe(deps, receiver.container, [receiver.node.id]);
-  return service !== undefined && trace.Cause === "no-task" ? describe(deps, service) : undefined;
+  return service !== undefined && cause === "no-task" ? describe(deps, service) : undefined;
 }
 
 /** Returns the service that has a name or alias on one of the `networks`. */

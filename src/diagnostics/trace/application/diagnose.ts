@@ -1,18 +1,50 @@
 // People who need help often describe the wrong connection: the application dials another port, another name or an
 // old address. So a trace first asks what the application has tried, and probes exactly that.
 
-import type { Trace, TraceRequest } from "../../../api/index.ts";
+import { defineFindings, type Finding, type Trace, type TraceRequest } from "../../../api/index.ts";
 import { isWeftError, WeftError } from "../../../core/index.ts";
 import { currentMs, type FailedAttempt, isRepeated } from "../../../policy/index.ts";
+import { causeOf, type Diagnosis, followedBy } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import { findSources, type TraceSource } from "../probing/find.ts";
-import { failed } from "../probing/prober.ts";
 import type { TargetRequest } from "../protocol/rpcs.ts";
-import { type TraceResult, withFindings } from "../trace.ts";
-import { mentionsOf, type Observed, observe, probeAttempts, traceTarget } from "./attempts.ts";
+import { rank, render } from "../report.ts";
+import type { TraceResult } from "../trace.ts";
+import { mentionsOf, type Observed, observe, probeAttempts } from "./attempts.ts";
 import { describe, neighborsOf, serviceBehind } from "./dead-end.ts";
-import { logAdvice, loggedErrorText, ownFailure, problemText, type Subject } from "./dead-end-text.ts";
-import { followRequest } from "./follow-request.ts";
+import { logAdvice, loggedError, ownFailure, problemText, type Subject } from "./dead-end-findings.ts";
+import { traceAndFollow } from "./follow-request.ts";
+
+const repeatAdvice = (from: string) =>
+  `weft is recording them now. Repeat the action that fails, and then run \`weft trace ${from}\`.`;
+const unattributedText = ({ from, count }: { from: string; count: number }) =>
+  `${from} recently failed to open ${count === 1 ? "a connection" : `${count} connections`}, before weft was recording where they went.`;
+
+const finding = defineFindings({
+  "trace/app-failing/unattributed": (a: { from: string; count: number }) => [
+    "problem",
+    unattributedText(a),
+    repeatAdvice(a.from),
+  ],
+  "trace/unattributed": (a: { from: string; count: number }) => [
+    "note",
+    unattributedText(a),
+    repeatAdvice(a.from),
+  ],
+  "trace/not-retried": (a: { from: string }) => [
+    "warning",
+    `${a.from} has not tried again lately, so ignore this if you have reconfigured it since.`,
+  ],
+  "trace/no-failed-attempts": (a: { from: string }) => [
+    "ok",
+    `${a.from} has no failing TCP connections or DNS lookups right now.`,
+    `If requests fail after connecting, trace the URL: \`weft trace ${a.from} URL\`.`,
+  ],
+  "trace/app-failing/target-works": (a: { target: string }) => [
+    "problem",
+    `Unlike the application's own attempts, a probe to ${a.target} works.`,
+  ],
+});
 
 /** How long to wait for another attempt if the first one was missed or may be yet to come, and how often to look. */
 const wait = { defaultMs: 5000, intervalMs: 500, youngMs: 10_000 } as const;
@@ -21,21 +53,25 @@ const wait = { defaultMs: 5000, intervalMs: 500, youngMs: 10_000 } as const;
  * Implements `weft trace`. Throws INVALID_REQUEST, FEATURE_MISSING, NODE_UNREACHABLE if the source node doesn't
  * respond, or any {@link findSources} error.
  */
-export async function diagnose(deps: TraceDeps, request: TraceRequest): Promise<TraceResult> {
+export async function diagnose(deps: TraceDeps, request: TraceRequest): Promise<Trace> {
+  const ranking = rank(await investigate(deps, request));
+  return request.Verbose ? { ...render(ranking), Evidence: ranking.lead.evidence } : render(ranking);
+}
+
+async function investigate(deps: TraceDeps, request: TraceRequest): Promise<readonly Diagnosis[]> {
   const { From, To } = request;
   try {
     const sources = await findSources(deps, From);
-    if (To === undefined) return await traceApplication(deps, sources, request);
-    const result = await traceTarget(deps, sources[0], { ...request, To });
-    if (result.serverError !== undefined) return await followRequest(deps, result, request);
-    return await compareWithAttempts(deps, sources, result, { ...request, To });
+    if (To === undefined) return [await traceApplication(deps, sources, request)];
+    const asked = await traceAndFollow(deps, sources[0], { ...request, To });
+    return asked.serverError ? [asked] : await compareWithAttempts(deps, sources, asked, { ...request, To });
   } catch (error) {
     // A container that can't connect often exits, perhaps in the middle of the trace.
     const mayHaveStopped =
       isWeftError(error, "CONTAINER_NOT_FOUND") || isWeftError(error, "NODE_UNREACHABLE");
-    const trace = mayHaveStopped ? await explainOwnProblem(deps, From, true) : undefined;
-    if (trace === undefined) throw error;
-    return { trace };
+    const findings = mayHaveStopped ? await explainOwnProblem(deps, From, true) : undefined;
+    if (findings === undefined) throw error;
+    return [{ findings }];
   }
 }
 
@@ -44,7 +80,7 @@ async function traceApplication(
   deps: TraceDeps,
   sources: readonly [TraceSource, ...TraceSource[]],
   request: TraceRequest,
-): Promise<TraceResult> {
+): Promise<Diagnosis> {
   const { From, WaitSeconds } = request;
   if (sources.every(({ container }) => container === undefined)) {
     const subject = await describe(deps, From.replace(/@.*/, ""), [sources[0].node]);
@@ -62,14 +98,12 @@ async function traceApplication(
     seen = await observe(deps, sources);
   }
 
-  const { result, findings } = await probeAttempts(deps, seen.failed, request);
+  const attempts = await probeAttempts(deps, seen.failed, request);
   const isQuiet = seen.failed.every(({ attempt }) => attempt.sinceLastMs >= currentMs);
-  const note = isQuiet
-    ? [`${From} has not tried again lately, so ignore this if you have reconfigured it since.`]
-    : [];
-  if (result !== undefined) return withFindings(result, [...findings, ...note]);
+  if (causeOf(attempts))
+    return followedBy(attempts, isQuiet ? [finding("trace/not-retried", From, { from: From })] : []);
   const problem = await explainOwnProblem(deps, From, false);
-  if (problem !== undefined) return { trace: problem };
+  if (problem !== undefined) return { findings: problem };
   if (seen.count === 0)
     throw new WeftError(
       "NODE_UNREACHABLE",
@@ -78,24 +112,17 @@ async function traceApplication(
   const subject = await describeFirst(deps, sources);
   if (subject?.state?.isolatedBy !== undefined)
     throw notObserved(`${From} runs under ${subject.state.isolatedBy}`, subject, logAdvice(subject));
-  const error = subject && loggedErrorText(subject);
-  if (seen.unattributed !== undefined) {
-    const verdict = `${unattributedText(From, seen.unattributed)}. ${error ?? ""}`.trim();
-    return { trace: failed({ cause: "app-failing", verdict, advice: repeatAdvice(From) }, []) };
-  }
-  const verdict = `${From} has no failing TCP connections or DNS lookups right now`;
+  const { count } = seen.unattributed ?? {};
+  const main =
+    count === undefined
+      ? finding("trace/no-failed-attempts", From, { from: From })
+      : finding("trace/app-failing/unattributed", From, { from: From, count });
   return {
-    trace: {
-      Reachable: true,
-      Verdict: error === undefined ? `${verdict}.` : `${verdict}, but ${error}`,
-      Advice: `If requests fail after connecting, trace the URL: \`weft trace ${From} URL\`.`,
-      Hops: [],
-      OtherFindings: [...findings],
-      Unverified:
-        seen.count < sources.length
-          ? [`Only ${seen.count} of ${sources.length} replicas could be observed.`]
-          : [],
-    },
+    findings: [main, ...(subject ? loggedError(subject) : []), ...attempts.findings],
+    unverified:
+      seen.count < sources.length
+        ? [`Only ${seen.count} of ${sources.length} replicas could be observed.`]
+        : [],
   };
 }
 
@@ -105,14 +132,14 @@ async function compareWithAttempts(
   sources: readonly TraceSource[],
   asked: TraceResult,
   request: TargetRequest,
-): Promise<TraceResult> {
+): Promise<readonly Diagnosis[]> {
   const seen = await observe(deps, sources);
   const isSame = ({ attempt }: Observed) =>
     attempt.outcome === "unresolved"
       ? attempt.name === request.To
       : attempt.port === request.Port && hasAddress(asked, attempt);
   const current = seen.failed.filter(({ attempt }) => attempt.sinceLastMs < currentMs);
-  if (!asked.trace.Reachable) return withFindings(asked, mentionsOf(current.filter((one) => !isSame(one))));
+  if (causeOf(asked)) return [followedBy(asked, mentionsOf(current.filter((one) => !isSame(one))))];
 
   // A single failure elsewhere is only worth a mention, but one that resembles the target is probably the answer.
   const isSimilar = ({ attempt }: Observed) =>
@@ -123,26 +150,19 @@ async function compareWithAttempts(
     ...current.filter(isSimilar),
     ...current.filter(({ attempt }) => isRepeated(attempt)),
   ]);
-  const { result, findings } = await probeAttempts(deps, [...suspects], request);
-  const mentions = [...findings, ...mentionsOf(current.filter((one) => !suspects.has(one)))];
-  const reaches = asked.trace.Verdict.replace(/\.$/, "");
-  if (result !== undefined) {
-    const Verdict = `${reaches}, but the application's own attempts fail. ${result.trace.Verdict}`;
-    return withFindings({ ...result, trace: { ...result.trace, Cause: "app-failing", Verdict } }, mentions);
-  }
+  const attempts = followedBy(
+    await probeAttempts(deps, [...suspects], request),
+    mentionsOf(current.filter((one) => !suspects.has(one))),
+  );
+  const { From: from, To, Port } = request;
+  const target = Port === undefined ? To : `${To}:${Port}`;
+  if (causeOf(attempts))
+    return [followedBy(attempts, [finding("trace/app-failing/target-works", To, { target })]), asked];
   // A server can accept a connection and then turn the client away, which only the client's log shows.
   const subject = await describeFirst(deps, sources);
-  const error = subject && loggedErrorText(subject);
-  if (seen.unattributed === undefined) {
-    const Verdict = error === undefined ? asked.trace.Verdict : `${reaches}, but ${error}`;
-    return withFindings({ ...asked, trace: { ...asked.trace, Verdict } }, mentions);
-  }
-  const Verdict =
-    `${reaches}, but ${unattributedText(request.From, seen.unattributed)}. ${error ?? ""}`.trim();
-  return withFindings(
-    { ...asked, trace: { ...asked.trace, Verdict, Advice: repeatAdvice(request.From) } },
-    mentions,
-  );
+  const { count } = seen.unattributed ?? {};
+  const missed = count === undefined ? [] : [finding("trace/unattributed", from, { from, count })];
+  return [followedBy(asked, [...missed, ...(subject ? loggedError(subject) : [])]), attempts];
 }
 
 async function describeFirst(deps: TraceDeps, [source]: readonly TraceSource[]) {
@@ -151,7 +171,7 @@ async function describeFirst(deps: TraceDeps, [source]: readonly TraceSource[]) 
 
 /** Returns the error for a container whose lack of recorded failures means nothing. */
 function notObserved(reason: string, subject: Subject | undefined, advice: string): WeftError {
-  const error = subject && loggedErrorText(subject);
+  const error = subject && loggedError(subject)[0]?.Found;
   const message = `${reason}, where weft does not observe connections. ${error ? `${error} ` : ""}${advice}`;
   return new WeftError("INVALID_REQUEST", message);
 }
@@ -165,7 +185,7 @@ async function explainOwnProblem(
   deps: TraceDeps,
   from: string,
   mustBeStopped: boolean,
-): Promise<Trace | undefined> {
+): Promise<readonly Finding[] | undefined> {
   const subject = await describe(deps, from.replace(/@.*/, ""));
   if (subject?.state === undefined || problemText(subject) === undefined) return undefined;
   const { status, health, node, networks, failed: attempts } = subject.state;
@@ -176,14 +196,5 @@ async function explainOwnProblem(
     attempt ? neighborsOf(deps, node, networks, port) : [],
     name === undefined ? undefined : describe(deps, serviceBehind(deps, name, networks) ?? name),
   ]);
-  return failed(ownFailure(subject, { neighbors, server }), []);
-}
-
-function unattributedText(from: string, { count }: { readonly count: number }): string {
-  const connections = count === 1 ? "a connection" : `${count} connections`;
-  return `${from} recently failed to open ${connections}, before weft was recording where they went`;
-}
-
-function repeatAdvice(from: string): string {
-  return `weft is recording them now. Repeat the action that fails, and then run \`weft trace ${from}\`.`;
+  return ownFailure(subject, { neighbors, server });
 }

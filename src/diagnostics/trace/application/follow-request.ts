@@ -1,85 +1,121 @@
 // A 5xx status or a timeout is usually about the next hop. So weft looks at the connections that the server
 // made for the request, and then does the same for the server behind it.
 
-import type { TraceRequest } from "../../../api/index.ts";
+import { defineFindings, type Finding, type TraceRequest } from "../../../api/index.ts";
 import { formatSocketAddress } from "../../../network/ports/index.ts";
 import { currentMs } from "../../../policy/index.ts";
 import type { ServerError } from "../checks/check.ts";
 import { statusText } from "../checks/http.ts";
+import { causeOf, type Diagnosis, followedBy } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { TraceSource } from "../probing/find.ts";
 import type { HttpOutcome } from "../protocol/evidence.ts";
+import type { TargetRequest } from "../protocol/rpcs.ts";
 import type { TraceResult } from "../trace.ts";
 import { observe, type Peer, probeAttempts, targetRequest, traceTarget } from "./attempts.ts";
 import { describe } from "./dead-end.ts";
-import { type Hint, logAdvice, loggedErrorText, problemText } from "./dead-end-text.ts";
+import { logAdvice, loggedError, problemText } from "./dead-end-findings.ts";
 
 /** Through how many servers a request is followed, as in Traefik, nginx and the application. */
 const maxServers = 3;
 /** A response that takes longer may run into a proxy's timeout. */
 const slowMs = 1000;
 
-const noResponse = "That server does not respond to the request in time.";
-const tooSlow = (client = "the proxy") => `Make that server faster, or raise the read timeout in ${client}.`;
+const tooSlow = (client: string) => `Make that server faster, or raise the read timeout in ${client}.`;
+
+const finding = defineFindings({
+  "trace/next-server": (a: { client: string; server: string; address: string }) => [
+    "note",
+    `For this request, ${a.client} connected to ${a.server} at ${a.address}.`,
+  ],
+  "trace/server-unwell": (a: { message: string; advice: string }) => ["note", a.message, a.advice],
+  "trace/no-response": (a: { client: string }) => [
+    "note",
+    "That server does not respond to the request in time.",
+    tooSlow(a.client),
+  ],
+  "trace/backend-speaks-tls": (a: { client: string }) => [
+    "note",
+    "That backend speaks HTTPS, not plain HTTP.",
+    `Configure ${a.client} to connect with https, and to accept the backend's certificate.`,
+  ],
+  // weft can't see which protocol the proxy uses, so the advice remains to read the logs.
+  "trace/backend-not-http": (a: { client: string }) => [
+    "note",
+    `That backend does not speak HTTP. This is normal for FastCGI, and only a problem if ${a.client} connects with HTTP (proxy_pass in nginx).`,
+  ],
+  "trace/backend-fails": (a: { status: number }) => [
+    "note",
+    `That backend itself responds with ${statusText(a.status)}.`,
+  ],
+  "trace/backend-slow": (a: { client: string; status: number; ms: number }) => [
+    "note",
+    `Asked directly over plain HTTP, it responds with ${statusText(a.status)}, but only after ${(a.ms / 1000).toFixed(1)} s.`,
+    tooSlow(a.client),
+  ],
+  "trace/backend-works": (a: { client: string; status: number }) => [
+    "note",
+    `Asked directly over plain HTTP, it responds with ${statusText(a.status)}.`,
+    `Check that ${a.client} connects with http rather than https, and its limits on the size of responses.`,
+  ],
+});
+
+/** Traces one destination, and follows a server error or a timeout. */
+export async function traceAndFollow(
+  deps: TraceDeps,
+  source: TraceSource,
+  request: TargetRequest,
+): Promise<TraceResult> {
+  const asked = await traceTarget(deps, source, request);
+  return asked.serverError ? { ...asked, ...(await followRequest(deps, asked, request)) } : asked;
+}
 
 /** Follows the connections that a request with a server error or a timeout has caused. */
 export async function followRequest(
   deps: TraceDeps,
   asked: TraceResult,
   request: TraceRequest,
-): Promise<TraceResult> {
-  const { verdict = "", resend } = asked.serverError ?? {};
-  const story = [verdict];
-  const errors: string[] = [];
-  const endWith = ({ trace, evidence }: TraceResult): TraceResult => ({
+): Promise<Diagnosis> {
+  const { resend } = asked.serverError ?? {};
+  const story: Finding[] = [];
+  const endWith = ({ findings, hops = [], evidence }: Diagnosis): Diagnosis => ({
+    findings: [...asked.findings, ...story, ...findings],
+    hops: [...(asked.hops ?? []), ...hops],
     evidence,
-    trace: {
-      ...trace,
-      Verdict: [...story, trace.Verdict].join(" "),
-      Hops: [...asked.trace.Hops, ...trace.Hops],
-    },
   });
   const elapsedMs = () => deps.clock.monotonic() - (asked.requestedAt ?? 0);
   let { servers = [], http } = asked;
-  let advice: string | undefined;
-  let logs = asked.trace.Advice;
 
   for (let depth = 0; depth < maxServers && servers.length > 0; depth++) {
     const { suspects, peer } = await observeRequest(deps, servers, resend, elapsedMs);
-    const { result } = await probeAttempts(deps, suspects, request);
-    if (result !== undefined) return endWith(result);
+    const attempts = await probeAttempts(deps, suspects, request);
+    if (causeOf(attempts)) return endWith(attempts);
 
     const [server] = peer ? [peer.source] : servers;
     const subject = server?.container ? await describe(deps, server.container, [server.node]) : undefined;
-    const [problem, error] = subject ? [problemText(subject), loggedErrorText(subject, elapsedMs())] : [];
-    if (problem !== undefined) story.push(problem);
-    if (error !== undefined) errors.push(error);
-    if (subject && (depth === 0 || error)) logs = logAdvice(subject);
+    const [message, advice] = subject ? [problemText(subject), logAdvice(subject)] : [];
+    if (message && advice) story.push(finding("trace/server-unwell", server?.container, { message, advice }));
+    if (subject) story.push(...loggedError(subject, elapsedMs(), advice));
     if (peer === undefined) break;
 
     const onward = await traceTarget(deps, peer.source, targetRequest(request, peer.address, peer.port));
     servers = onward.servers ?? [];
-    const backend = `${servers[0]?.container ?? "a server"} at ${formatSocketAddress(peer.address, peer.port)}`;
-    story.push(`For this request, ${peer.source.container} connected to ${backend}.`);
+    const [client, address] = [peer.source.container ?? "", formatSocketAddress(peer.address, peer.port)];
+    story.push(
+      finding("trace/next-server", client, { client, server: servers[0]?.container ?? "a server", address }),
+    );
     // A server that is still working on the slow request may have no worker left to accept the probe.
-    const isBusy = resend === undefined && onward.trace.Cause === "not-accepting";
-    if (!onward.trace.Reachable && !isBusy) return endWith(onward);
-    if (resend === undefined && depth === 0) {
-      story.push(noResponse);
-      advice = tooSlow(peer.source.container);
-    }
+    const isBusy = resend === undefined && causeOf(onward) === "not-accepting";
+    if (causeOf(onward) && !isBusy) return endWith(onward);
+    if (resend === undefined && depth === 0) story.push(finding("trace/no-response", address, { client }));
     // Only a proxy's backend gets an HTTP request. An application's peer may be a database.
     if (resend === undefined || http?.status !== 502) continue;
     const direct = await requestBackend(deps, peer, request);
-    story.push(direct.hint.text);
-    advice = direct.hint.advice ?? advice;
+    story.push(direct.finding);
     http = direct.http;
     if (direct.isFinal) break;
   }
-  return {
-    ...asked,
-    trace: { ...asked.trace, Verdict: [...story, ...errors].join(" "), Advice: advice ?? logs },
-  };
+  return followedBy(asked, story);
 }
 
 /**
@@ -121,31 +157,20 @@ async function requestBackend(deps: TraceDeps, { source, address, port }: Peer, 
   const mayWantTls =
     http?.status === 400 || (http?.status === undefined && http?.failure?.error !== undefined);
   const speaksTls = mayWantTls && (await send(true))?.status !== undefined;
-  const hint = backendHint(source.container ?? "", http, speaksTls);
-  return { http, hint, isFinal: speaksTls || (http?.status !== undefined && http.status < 500) };
+  const isFinal = speaksTls || (http?.status !== undefined && http.status < 500);
+  return { http, finding: backendFinding(source.container ?? "", http, speaksTls), isFinal };
 }
 
-/** Says what a backend's response to a plain HTTP request means for its proxy. */
-export function backendHint(proxy: string, http: HttpOutcome | undefined, speaksTls: boolean): Hint {
-  const { status, failure, timings: { FirstByte = 0 } = {} } = http ?? {};
-  if (speaksTls)
-    return {
-      text: "That backend speaks HTTPS, not plain HTTP.",
-      advice: `Configure ${proxy} to connect with https, and to accept the backend's certificate.`,
-    };
+/** Says what a backend's response to a plain HTTP request means for its proxy, `client`. */
+export function backendFinding(client: string, http: HttpOutcome | undefined, speaksTls: boolean): Finding {
+  const { status, failure, timings: { FirstByte: ms = 0 } = {} } = http ?? {};
+  if (speaksTls) return finding("trace/backend-speaks-tls", client, { client });
   if (status === undefined)
-    return failure?.error === undefined
-      ? { text: noResponse, advice: tooSlow(proxy) }
-      : {
-          // weft can't see which protocol the proxy uses, so the advice remains to read the logs.
-          text: `That backend does not speak HTTP. This is normal for FastCGI, and only a problem if ${proxy} connects with HTTP (proxy_pass in nginx).`,
-        };
-  if (status >= 500) return { text: `That backend itself responds with ${statusText(status)}.` };
-  const works = `Asked directly over plain HTTP, it responds with ${statusText(status)}`;
-  return FirstByte > slowMs
-    ? { text: `${works}, but only after ${(FirstByte / 1000).toFixed(1)} s.`, advice: tooSlow(proxy) }
-    : {
-        text: `${works}.`,
-        advice: `Check that ${proxy} connects with http rather than https, and its limits on the size of responses.`,
-      };
+    return finding(failure?.error === undefined ? "trace/no-response" : "trace/backend-not-http", client, {
+      client,
+    });
+  if (status >= 500) return finding("trace/backend-fails", client, { status });
+  return ms > slowMs
+    ? finding("trace/backend-slow", client, { client, status, ms })
+    : finding("trace/backend-works", client, { client, status });
 }

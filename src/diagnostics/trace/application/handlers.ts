@@ -2,6 +2,7 @@ import { listenersIn } from "../../../containers/index.ts";
 import { addressPart, isLoopback } from "../../../core/index.ts";
 import type { Endpoint, Sandbox } from "../../../network/cnm/index.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
+import { serviceOf } from "../probing/find.ts";
 import { attemptsRpc, type Neighbor, neighborsRpc, stateRpc } from "../protocol/application-rpcs.ts";
 import { limits } from "../protocol/evidence.ts";
 import { type ContainerSources, containerState } from "./container-state.ts";
@@ -40,7 +41,8 @@ export function serveApplications(deps: TraceDeps & ContainerSources): void {
     );
     if (previous === undefined) return running;
     const { container, sinceMs } = previous;
-    return [...running, { container, host: container, addresses: [], ports: [], stoppedMs: sinceMs }];
+    const host = serviceOf(deps, container) ?? container;
+    return [...running, { container, host, addresses: [], ports: [], stoppedMs: sinceMs }];
   });
 }
 

@@ -1,7 +1,12 @@
 // An inbound trace follows a real client instead of a probe. A public address may be translated before it gets
 // to the cluster, so every node watches the port. The first attempts are then evaluated like probes.
 
-import type { InboundTraceProgress, InboundTraceRequest, Trace } from "../../../api/index.ts";
+import {
+  defineFindings,
+  type InboundTraceProgress,
+  type InboundTraceRequest,
+  type Trace,
+} from "../../../api/index.ts";
 import {
   abortOnDispose,
   addressPart,
@@ -13,23 +18,37 @@ import {
   WeftError,
   waitUntil,
 } from "../../../core/index.ts";
+import { causeOf, type Diagnosis, diagnosisOf, followedBy, precededBy } from "../diagnosis.ts";
 import { maxAttempts } from "../node/inbound-rules.ts";
 import { nodeAddresses } from "../node/inbound-watch.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import { rpcTimeoutMs } from "../probing/find.ts";
 import { type InboundWatch, reportInboundRpc, watchInboundRpc } from "../protocol/inbound-rpcs.ts";
+import { rank, render } from "../report.ts";
 import { traceFrom } from "../trace.ts";
 import {
   evaluateAttempts,
   type InboundEvidence,
   nothingReceived,
   type WatchedNode,
-  withOnwardProbe,
 } from "../verdict/inbound.ts";
 import type { Evidence } from "../verdict/trace-context.ts";
-import { traceTarget } from "./attempts.ts";
 import { explainDeadEnd, explainServer } from "./dead-end.ts";
-import { followRequest } from "./follow-request.ts";
+import { traceAndFollow } from "./follow-request.ts";
+
+const finding = defineFindings({
+  "trace/probe-continued": () => ["note", "A probe continued from there."],
+  "trace/probe-failed": (a: { arrival: string }) => [
+    "note",
+    `${a.arrival} A probe that continued from there failed.`,
+  ],
+  "trace/own-request": (a: { node: string }) => ["note", `Then ${a.node} requested the URL itself.`],
+  "trace/connection-only": () => [
+    "ok",
+    "This checked only the connection.",
+    "If requests fail, give the URL instead of the port.",
+  ],
+});
 
 /** How long an attempt may take to complete. It covers one retransmission. */
 const settleMs = 2000;
@@ -134,9 +153,9 @@ async function followAttempts(
   });
   const evidence = { protocol, port, attempts, nodes };
   const result = evaluateAttempts(evidence, Verbose);
-  const trace = await continueFromNode(deps, result, request);
-  const checked = trace.Reachable ? await checkRequest(deps, trace, result.evidence, request) : trace;
-  return { ...checked, Evidence: Verbose ? evidence : undefined };
+  const path = await continueFromNode(deps, result, request);
+  const checked = causeOf(path) ? path : await checkRequest(deps, path, result.evidence, request);
+  return { ...render(rank([checked])), Evidence: Verbose ? evidence : undefined };
 }
 
 /** Continues with a probe where the client's own packets can't be followed, and explains a dead end. */
@@ -144,31 +163,38 @@ async function continueFromNode(
   deps: TraceDeps,
   result: ReturnType<typeof evaluateAttempts>,
   { Protocol, Verbose }: InboundTraceRequest,
-): Promise<Trace> {
-  if (result.onward === undefined) return explainServer(deps, result.trace, result.evidence);
+): Promise<Diagnosis> {
+  const client = diagnosisOf(result.trace, result.evidence);
+  if (result.onward === undefined)
+    return followedBy(client, await explainServer(deps, client, result.evidence));
   // The address is untrusted, so probe it only from the node that reported it.
   const { node, address: To, port: Port } = result.onward;
   const probe = { From: deps.node.nodeRpc.hostnameOf(node), To, Port, Protocol, IPv6: false, Verbose };
   const probed = await traceFrom(deps, { node }, probe, true);
-  return withOnwardProbe(result, await explainDeadEnd(deps, { node }, probe, probed));
+  if (causeOf(probed) === undefined)
+    return result.trace.Reachable
+      ? followedBy(client, [finding("trace/probe-continued"), ...probed.findings])
+      : client;
+  const toNode = result.trace.Hops.filter(({ Direction }) => Direction === "forward");
+  const findings = [
+    finding("trace/probe-failed", "", { arrival: result.lead }),
+    ...probed.findings,
+    ...(await explainDeadEnd(deps, { node }, probe, probed)),
+  ];
+  return { ...probed, findings, hops: [...toNode, ...(probed.hops ?? [])] };
 }
 
 /** weft doesn't read the client's request, so for a URL, the node that the client reached sends its own. */
 async function checkRequest(
   deps: TraceDeps,
-  trace: Trace,
+  path: Diagnosis,
   { address, nodes: [entry] }: Evidence,
   { To: host, Port, Protocol, Http, Verbose }: InboundTraceRequest,
-): Promise<Trace> {
-  if (Protocol !== "tcp" || entry === undefined) return trace;
-  if (Http === undefined)
-    return {
-      ...trace,
-      Advice: "This checked only the connection. If requests fail, give the URL instead of the port.",
-    };
+): Promise<Diagnosis> {
+  if (Protocol !== "tcp" || entry === undefined) return path;
+  if (Http === undefined) return followedBy(path, [finding("trace/connection-only")]);
   const request = { From: entry.name, To: address, host, Port, Protocol, Http, IPv6: false, Verbose };
-  const asked = await traceTarget(deps, { node: entry.id }, request);
-  const { trace: own } = asked.serverError ? await followRequest(deps, asked, request) : asked;
-  const Verdict = `${trace.Verdict} Then ${entry.name} requested the URL itself. ${own.Verdict}`;
-  return { ...own, Verdict, Hops: own.Reachable ? trace.Hops : own.Hops };
+  const own = await traceAndFollow(deps, { node: entry.id }, request);
+  const lead = [...path.findings, finding("trace/own-request", entry.name, { node: entry.name })];
+  return precededBy(lead, causeOf(own) ? own : { ...own, hops: path.hops });
 }

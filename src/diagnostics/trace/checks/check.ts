@@ -18,7 +18,6 @@ export interface CheckContext {
 
 /** An HTTP request that got a 5xx status or timed out, which the server's own connections may explain. */
 export interface ServerError {
-  readonly verdict: string;
   /**
    * Sends the request again, and resolves once the server has had time to fail. Unset if the request was slow,
    * because each copy could tie up one of the server's few workers.

@@ -61,7 +61,7 @@ export async function checkHttp(
   const packets = probes.map(({ evidence }) => ({ address: evidence.address }));
   const isSlow = isUnanswered || status === 504;
   const resend = isSlow ? undefined : () => prober.send({ ...method, timeoutMs: resendTimeoutMs }, packets);
-  const serverError = status >= 500 || hasTimedOut ? { verdict: explained.verdict, resend } : undefined;
+  const serverError = status >= 500 || hasTimedOut ? { resend } : undefined;
   return { timings, findings, http: outcome.http, serverError, failure: withFailure(probe, explained) };
 }
 

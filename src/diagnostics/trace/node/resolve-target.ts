@@ -1,5 +1,5 @@
 import { addressesOf } from "../../../cluster/index.ts";
-import { addressPart, contains, familyOf, type Id, type IpAddress } from "../../../core/index.ts";
+import { addressPart, contains, familyOf, type Id, type IpAddress, taskLabel } from "../../../core/index.ts";
 import type { Backend, VirtualService } from "../../../network/load-balancer/index.ts";
 import { nodesWithTasks } from "../../../services/index.ts";
 import { limits } from "../protocol/evidence.ts";
@@ -56,6 +56,7 @@ export async function resolveTarget(
   return {
     lookup,
     ...(denial && { denial }),
+    isTask: sandbox?.info().labels?.given[taskLabel] !== undefined,
     networks: networks.slice(0, limits.items),
     ...(service && {
       service: {

@@ -4,6 +4,7 @@ import {
   composeProjectLabel,
   composeServiceLabel,
   type Id,
+  serviceLabel,
   WeftError,
 } from "../../../core/index.ts";
 import { requireFeatures } from "../../../linux/facts/index.ts";
@@ -61,6 +62,7 @@ export function serveTraces(deps: TraceDeps, signal: AbortSignal): void {
         isAlias,
         isOnHostNetwork: sandbox.info().hostNetns,
         project,
+        service: labels[serviceLabel],
         addresses: addresses.map(({ address }) => addressPart(address)),
         networks: networks.slice(0, limits.items),
       };

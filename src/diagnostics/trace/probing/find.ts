@@ -5,6 +5,7 @@ import {
   hasEnded,
   matchTasks,
   nodesWithTasks,
+  serviceNameOf,
   stackNameTable,
   taskTable,
   templateTable,
@@ -45,8 +46,7 @@ export async function findSources(
   if (local !== undefined)
     return [{ node: nodeRpc.own, container: local.info().hostNetns ? undefined : name }];
 
-  const tasks = node.isManager ? taskTable.list(node.manager.store) : [...records.all(taskTable).values()];
-  const [task, ...replicas] = matchTasks(tasks, name)
+  const [task, ...replicas] = matchTasks(knownTasks(node), name)
     .filter(
       (one) =>
         one.node !== undefined && matchesNode(one.node) && !hasEnded(one) && one.status.state !== "assigned",
@@ -105,6 +105,17 @@ export async function findSources(
   ];
 }
 
+/** A worker knows only its own tasks. */
+function knownTasks(node: TraceDeps["node"]) {
+  return node.isManager ? taskTable.list(node.manager.store) : [...node.records.all(taskTable).values()];
+}
+
+/** Returns the name of the service that a container is a task of, if it is one. */
+export function serviceOf({ node }: TraceDeps, container: string | undefined): string | undefined {
+  const task = knownTasks(node).find(({ name }) => name === container);
+  return task && serviceNameOf(task);
+}
+
 /**
  * Returns the distinct services or containers behind a name with several addresses. Throws AMBIGUOUS_ID if they
  * are the services of several Compose projects.
@@ -122,9 +133,10 @@ export async function findMatches(
     one.addresses.filter((address) => resolved.includes(address)).map((address) => ({ ...one, address })),
   );
   pickComposeContainer(name, targets, ({ address }) => address);
-  // Replicas differ only in their suffix: `.SLOT.ID` for tasks, and a number otherwise.
-  const replicaSuffix = /(\.[^.]+\.[0-9a-f]{12}|[-_]?\d+)$/;
-  const groups = new Map(targets.map(({ container }) => [container.replace(replicaSuffix, ""), container]));
+  // Replicas that aren't tasks differ only in a number at the end.
+  const groups = new Map(
+    targets.map(({ container, service }) => [service ?? container.replace(/[-_]?\d+$/, ""), container]),
+  );
   return [...groups.values()].map((container) => `container ${container}`);
 }
 

@@ -87,7 +87,7 @@ export function worstOf(probes: readonly TracedProbe[]): TracedProbe | undefined
   return failures.find(({ trace }) => trace.Cause !== "not-seen") ?? failures[0];
 }
 
-export function failed({ cause, verdict, advice }: TraceFailure, hops: readonly TraceHop[]): Trace {
+function failed({ cause, verdict, advice }: TraceFailure, hops: readonly TraceHop[]): Trace {
   return {
     Reachable: false,
     Cause: cause,

@@ -21,6 +21,8 @@ export const locateRpc = nodeMethod({
     isOnHostNetwork: z.boolean(),
     /** The container's Compose project, if the name is its service. */
     project: StatusMessage.optional(),
+    /** Set for a task. */
+    service: StatusMessage.optional(),
     addresses: listOf(AddressText, limits.items),
     networks: listOf(StatusMessage, limits.items),
   }),
@@ -79,6 +81,8 @@ const TraceTarget = z.object({
   lookup: TracedLookup,
   /** Set if the name didn't resolve and policy blocks the source from looking it up externally. */
   denial: Denial.optional(),
+  /** Whether the source is a task. */
+  isTask: z.boolean().optional(),
   /** Names of the networks that the source container is connected to. */
   networks: listOf(StatusMessage, limits.items),
   /** Set if the target is a VIP or a routing mesh port. */

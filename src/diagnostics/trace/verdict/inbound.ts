@@ -175,13 +175,6 @@ function untraceableEnd({ client }: Attempt, arrival: PathStep | undefined, repl
   return isHidden || linkOf(last.ns, last.out)?.vni !== undefined ? last : undefined;
 }
 
-/** Completes an attempt's diagnosis with the probe that continued from its {@link Diagnosis.onward}. */
-export function withOnwardProbe({ trace, lead }: AttemptResult, probe: Trace): Trace {
-  if (probe.Reachable) return { ...trace, Verdict: `${trace.Verdict} From there, ${probe.Verdict}` };
-  const Hops = [...trace.Hops.filter(({ Direction }) => Direction === "forward"), ...probe.Hops];
-  return { ...probe, Verdict: `${lead} A probe that continued from there failed. ${probe.Verdict}`, Hops };
-}
-
 function entryHop(step: PathStep): TraceHop {
   const Text = `${sourceText(step)} -> ${destinationText(step)} via ${step.in}`;
   return { ...locationOf(step), Step: "received", Text, Rules: [] };

@@ -110,7 +110,7 @@ labTest("diagnoses what applications are failing to reach", (fixture) =>
     const stale = `nginx failed to connect to api:80 at ${IPAddress} \\(refused.* old address: api is now at`;
     const answers = {
       "node2 http://node1:8088/": `^app-failing: .*502 Bad Gateway\\. ${stale}`,
-      "nginx http://api/": `^app-failing: nginx can reach api .*, but the application's own attempts fail\\. ${stale}`,
+      "nginx http://api/": `^app-failing: ${stale}.* a probe to api:80 works`,
       nginx: `^app-failing: ${stale}`,
       local:
         "^no-listener: local failed to connect to 127.0.0.1:6379 .* localhost is the container itself.* Connect to redis:6379",

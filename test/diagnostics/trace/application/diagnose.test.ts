@@ -6,7 +6,7 @@ import { TraceRequest } from "../../../../src/api/index.ts";
 import { parseAddress } from "../../../../src/core/index.ts";
 import { excerptOf, isolationOf } from "../../../../src/diagnostics/trace/application/container-state.ts";
 import { diagnose } from "../../../../src/diagnostics/trace/application/diagnose.ts";
-import { backendHint } from "../../../../src/diagnostics/trace/application/follow-request.ts";
+import { backendFinding } from "../../../../src/diagnostics/trace/application/follow-request.ts";
 import { attemptsRpc, stateRpc } from "../../../../src/diagnostics/trace/protocol/application-rpcs.ts";
 import type { FailedAttempt } from "../../../../src/policy/index.ts";
 import { type Network, simulate } from "../simulated-nodes.ts";
@@ -35,7 +35,7 @@ async function diagnoseIn(report: (call: number) => object, request: object = {}
     answers: (rpc) =>
       rpc === attemptsRpc ? [{ ageMs: 3_600_000, failed: [], peers: [], ...report(calls++) }] : undefined,
   });
-  const { trace } = await diagnose(deps, TraceRequest.parse({ From: "a", ...request }));
+  const trace = await diagnose(deps, TraceRequest.parse({ From: "a", ...request }));
   return { legs, summary: `${trace.Cause ?? "ok"} ${summaryOf(trace)}` };
 }
 
@@ -61,7 +61,7 @@ const cases: Readonly<Record<string, readonly [report: object, request: object, 
   "fails a working target while the application keeps failing elsewhere": [
     { failed: [refused(81, repeated)] },
     target,
-    /^app-failing .*a can reach b .*, but the application's own attempts fail\. a failed to connect to 192.0.2.9:81/,
+    /^app-failing .*a failed to connect to 192.0.2.9:81 .* a probe to b:7777 works/,
   ],
   "only mentions a single unrelated failure": [
     { failed: [refused(81, once)] },
@@ -71,7 +71,7 @@ const cases: Readonly<Record<string, readonly [report: object, request: object, 
   "qualifies a success after a failure without a destination": [
     { unattributed },
     target,
-    /^ok .*a can reach b .*, but a recently failed to open a connection/,
+    /^ok .*a can reach b .* a recently failed to open a connection/,
   ],
 };
 for (const [title, [report, request, expected]] of Object.entries(cases))
@@ -104,7 +104,7 @@ test("does not report that all is well under a runtime whose connections it can'
   };
   await assert.rejects(diagnoseUnder("runsc"), /a runs under gVisor, where weft does not .* `docker logs a`/);
   await assert.rejects(diagnoseUnder("io.containerd.kata.v2"), /a runs under Kata/);
-  assert.equal((await diagnoseUnder("runc")).trace.Reachable, true);
+  assert.equal((await diagnoseUnder("runc")).Reachable, true);
 });
 
 test("probes a destination that a node reports only from that node", async () => {
@@ -129,7 +129,7 @@ test("follows a server error to the backend that the server used, unless it used
         rpc === attemptsRpc ? [{ ageMs: 0, failed: [], peers: calls++ < 3 ? peers : [] }] : undefined,
     });
     const request = TraceRequest.parse({ From: "a", ...target, Http: { Path: "/", TLS: false } });
-    return (await diagnose(deps, request)).trace.Verdict;
+    return (await diagnose(deps, request)).Verdict;
   };
   assert.match(await summaryWith("192.0.2.9"), /HTTP 500 .* b connected to .* at 192.0.2.9:7777\.$/);
   assert.match(await summaryWith("192.0.2.9", "192.0.2.10"), /HTTP 500 Internal Server Error\.$/);
@@ -137,17 +137,15 @@ test("follows a server error to the backend that the server used, unless it used
 
 test("says what a backend's own response means for its proxy", () => {
   const hint = (http: object, speaksTls = false) =>
-    backendHint("proxy", { timings: {}, bodyBytes: 0, ...http }, speaksTls);
-  assert.match(hint({ status: 400 }, true).text, /speaks HTTPS/);
-  assert.match(hint({ status: 200 }).advice ?? "", /http rather than https/);
-  assert.match(hint({ status: 200, timings: { FirstByte: 6000 } }).text, /only after 6.0 s/);
-  assert.match(hint({ failure: { phase: "FirstByte" } }).text, /does not respond/);
+    backendFinding("proxy", { timings: {}, bodyBytes: 0, ...http }, speaksTls);
+  assert.match(hint({ status: 400 }, true).Found, /speaks HTTPS/);
+  assert.match(hint({ status: 200 }).Advice, /http rather than https/);
+  assert.match(hint({ status: 200, timings: { FirstByte: 6000 } }).Found, /only after 6.0 s/);
+  assert.match(hint({ failure: { phase: "FirstByte" } }).Found, /does not respond/);
   const notHttp = hint({ failure: { phase: "FirstByte", error: "socket hang up" } });
-  assert.match(notHttp.text, /normal for FastCGI/);
-  assert.equal(notHttp.advice, undefined);
-  assert.deepEqual(hint({ status: 500 }), {
-    text: "That backend itself responds with HTTP 500 Internal Server Error.",
-  });
+  assert.match(notHttp.Found, /normal for FastCGI/);
+  assert.equal(notHttp.Advice, "");
+  assert.match(hint({ status: 500 }).Found, /itself responds with HTTP 500/);
 });
 
 test("quotes a log's last message and its last error", () => {
@@ -181,7 +179,7 @@ test("never repeats a slow request, which could tie up the server's workers", as
           ? [{ ageMs: 0, failed: [], peers: [{ address: "192.0.2.9", port: 7777 }] }]
           : undefined,
     });
-    const { trace } = await diagnose(
+    const trace = await diagnose(
       deps,
       TraceRequest.parse({ From: "a", ...target, Http: { Path: "/report", TLS: false } }),
     );

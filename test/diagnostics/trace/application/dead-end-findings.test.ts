@@ -1,18 +1,22 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Trace } from "../../../../src/api/index.ts";
+import type { Finding, TraceCause } from "../../../../src/api/index.ts";
 import { parseAddress } from "../../../../src/core/index.ts";
 import {
   type DeadEnd,
+  deadEndFindings,
   ownFailure,
   type Subject,
-  withDeadEnd,
-} from "../../../../src/diagnostics/trace/application/dead-end-text.ts";
+} from "../../../../src/diagnostics/trace/application/dead-end-findings.ts";
+import { failureFinding } from "../../../../src/diagnostics/trace/diagnosis.ts";
 import type {
   ContainerState,
   Neighbor,
 } from "../../../../src/diagnostics/trace/protocol/application-rpcs.ts";
+import { rank, render } from "../../../../src/diagnostics/trace/report.ts";
 import { idOf } from "../../../network/dns/samples.ts";
+
+const traceOf = (findings: readonly Finding[]) => render(rank([{ findings }]));
 
 const neighbor = (host: string, address: string, ...ports: number[]): Neighbor => ({
   container: host,
@@ -35,7 +39,7 @@ const exited = (code: number) =>
 const at = (address: string) => ({ address: parseAddress(address) });
 const localhost = (address: string) => ({ ...at(address), isToItself: true });
 
-const cases: Readonly<Record<string, readonly [Trace["Cause"], Partial<DeadEnd>, string]>> = {
+const cases: Readonly<Record<string, readonly [TraceCause, Partial<DeadEnd>, string]>> = {
   "a container that has exited": [
     "unknown-name",
     { subject: db(exited(1)) },
@@ -128,7 +132,7 @@ const cases: Readonly<Record<string, readonly [Trace["Cause"], Partial<DeadEnd>,
   "localhost instead of a neighbor": [
     "no-listener",
     { ...localhost("127.0.0.1"), port: 6379 },
-    "no-listener: VERDICT In a container, localhost is the container itself. On the same network, redis listens on 6379. | Connect to redis:6379 instead. If this is a health check, use port 3000.",
+    "no-listener: VERDICT In a container, localhost is the container itself. If this is a health check, it needs port 3000. On the same network, redis listens on 6379. | Connect to redis:6379 instead.",
   ],
   "::1 for a server on 0.0.0.0": [
     "no-listener",
@@ -138,14 +142,7 @@ const cases: Readonly<Record<string, readonly [Trace["Cause"], Partial<DeadEnd>,
 };
 for (const [title, [Cause, end, expected]] of Object.entries(cases))
   test(`explains ${title}`, () => {
-    const trace = {
-      Reachable: false,
-      Cause,
-      Verdict: "VERDICT",
-      Advice: "ADVICE",
-      Hops: [],
-      OtherFindings: [],
-    };
+    const failure = failureFinding({ cause: Cause, verdict: "VERDICT", advice: "ADVICE" });
     const base = {
       client: "app",
       to: "db",
@@ -155,7 +152,7 @@ for (const [title, [Cause, end, expected]] of Object.entries(cases))
       isVacant: false,
       subject: undefined,
     };
-    const explained = withDeadEnd(trace, { ...base, neighbors, ...end });
+    const explained = traceOf([failure, ...deadEndFindings(Cause, { ...base, neighbors, ...end })]);
     assert.equal(`${explained.Cause}: ${explained.Verdict} | ${explained.Advice}`, expected);
   });
 
@@ -169,7 +166,7 @@ test("points a stopped container to a neighbor only if it gave up by itself", ()
       sinceFirstMs: 0,
       sinceLastMs: 0,
     } as const;
-    return ownFailure(db({ ...exited(code), failed: [attempt] }), { neighbors }).advice;
+    return traceOf(ownFailure(db({ ...exited(code), failed: [attempt] }), { neighbors })).Advice;
   };
   assert.equal(adviceAfter(1, "127.0.0.1"), "Connect to redis:6379 instead.");
   assert.equal(adviceAfter(143, "127.0.0.1"), "See `weft logs db` on east.");
@@ -179,10 +176,12 @@ test("points a stopped container to a neighbor only if it gave up by itself", ()
 test("explains what a stopped container was failing to reach", () => {
   const counts = { count: 1, sinceFirstMs: 0, sinceLastMs: 0 };
   const lastSentence = (attempt: ContainerState["failed"][number], server?: Subject) =>
-    ownFailure(db({ ...exited(1), container: "app", failed: [attempt] }), {
-      neighbors,
-      server,
-    }).verdict.replace(/.*"\. ?/, "");
+    traceOf(
+      ownFailure(db({ ...exited(1), container: "app", failed: [attempt] }), {
+        neighbors,
+        server,
+      }),
+    ).Verdict.replace(/.*"\. ?/, "");
   const [lookup, refusal] = [
     { outcome: "unresolved", name: "db", ...counts },
     { outcome: "refused", ...at("10.0.0.3"), ...counts },
