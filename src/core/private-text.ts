@@ -5,17 +5,21 @@
 import type { ErrorCode } from "./error-catalog.ts";
 import { isWeftError, messageOf } from "./errors.ts";
 
+// Escaped, because a non-ASCII character in a regular expression would double the bundle's size in memory.
+const curlyQuote = /[\u201c\u201d]/g;
+const markedText = /\u201c[^\u201d]*\u201d?/g;
+
 /** Stands in for a value that the reader may not see. */
 export const hiddenText = "(hidden)";
 
 /** Marks text that may repeat an argument, a variable or an option, such as the output of a health check. */
 export function privateText(text: string): string {
-  return `“${text.replaceAll(/[“”]/g, '"')}”`;
+  return `“${text.replaceAll(curlyQuote, '"')}”`;
 }
 
 /** Replaces the parts of a message that {@link privateText} marked. */
 export function withoutPrivateText(message: string): string {
-  return message.replaceAll(/“[^”]*”?/g, hiddenText);
+  return message.replaceAll(markedText, hiddenText);
 }
 
 /** The errors in which a runtime or an engine may repeat any of a container's settings. */
