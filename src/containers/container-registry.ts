@@ -4,6 +4,7 @@ import {
   type Id,
   type IpAddress,
   parseAddress,
+  privateText,
   type Random,
   shortId,
   WeftError,
@@ -55,7 +56,7 @@ export class ContainerRegistry {
   failingRestarts(): readonly FailingJob[] {
     return [...this.all()].flatMap(({ name, restarting, ending }) =>
       restarting && ending?.error
-        ? [{ component: "containers", name: `restart ${name}`, error: ending.error }]
+        ? [{ component: "containers", name: `restart ${name}`, error: privateText(ending.error) }]
         : [],
     );
   }

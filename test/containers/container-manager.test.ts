@@ -147,7 +147,7 @@ suite("container lifecycle", () => {
       fixture.commands.createError = error;
       fixture.clock.wakeAll();
       await until(() => fixture.clock.sleeps.at(-1) === delayMs);
-      assert.deepEqual(reasons(), [error.message]);
+      assert.deepEqual(reasons(), [`“${error.message}”`]);
     }
     fixture.clock.wakeAll();
     await until(() => statusOf(fixture.record("web")) === "running");

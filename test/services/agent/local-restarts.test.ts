@@ -160,6 +160,17 @@ test("does not restart on a copy that has moved away", async (t) => {
   assert.match(String(await managerReturns()), /code 1, and failed to restart: volume data moved to other/);
 });
 
+test("marks the runtime's error as private when a restart fails", async () => {
+  const { container, crash, managerReturns } = await withoutManager({ MaxAttempts: 1 });
+  const handle = container.handle.bind(container);
+  container.handle = (...args) => ({
+    ...handle(...args),
+    start: () => Promise.reject(new WeftError("LAUNCH", "bad option")),
+  });
+  await crash();
+  assert.match(String(await managerReturns()), /failed to restart: runtime error: “bad option”/);
+});
+
 test("does not restart a task once it has tried to report its end", async () => {
   const { fixture, container, crash } = await withoutManager();
   fixture.faults.find = new Error("the engine is down");

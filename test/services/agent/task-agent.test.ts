@@ -164,6 +164,21 @@ for (const step of ["start", "catchUp"] as const)
     assert.equal(lastOf(await fixture.after(60_000)), `0 rejected: ${"x".repeat(500)}`);
   });
 
+test("marks the runtime's error as private when it rejects a task", async () => {
+  const { fixture } = await started(taskRecord(), (one) => {
+    one.faults.start = new WeftError("COMMAND_NOT_FOUND", "app --password");
+  });
+  assert.equal(lastOf(await fixture.after(60_000)), "0 rejected: command not found: “app --password”");
+});
+
+test("marks the engine's error as private when it gives up on a task", async () => {
+  const { fixture, task } = await started();
+  await fixture.after(10_000);
+  fixture.faults.find = new WeftError("ENGINE", "bad option");
+  fixture.containers.get(task.id).interrupt();
+  assert.match((await fixture.after(120_000)).join(), /failed: engine error: “bad option”/);
+});
+
 test("keeps trying to start a task while no manager is reachable", async () => {
   const { fixture } = await started(taskRecord(), (one) => {
     one.faults.start = unreachable;
