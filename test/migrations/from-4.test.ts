@@ -421,3 +421,31 @@ test("frees the addresses that an interrupted deploy had reserved", async () => 
   );
   assert.deepEqual([...store.range("pending-services/")], []);
 });
+
+test("marks stored failures as private, since they may quote a command or its output", async () => {
+  const message = "health check exited with code 1: canary";
+  const task = (state: string) => ({
+    [`tasks/${state}`]: {
+      service: serviceId,
+      spec: {},
+      status: { state, message, restarts: { count: 1, reason: message } },
+    },
+  });
+  const fields = {
+    update: { state: "paused", since: 1, message },
+    schedule: { history: [{ message }, { message: "" }] },
+  };
+  const store = await migrate(
+    "cluster",
+    service(await load({}), fields),
+    ...["failed", "rejected", "pending"].map(task),
+  );
+  const { update, schedule } = store.get("services/s");
+  const statuses = ["failed", "rejected", "pending"].map((state) => store.get(`tasks/${state}`).status);
+  const marked = `“${message}”`;
+  assert.deepEqual(
+    [update, ...schedule.history, ...statuses].map((one) => one.message),
+    [marked, marked, "", marked, marked, message],
+  );
+  assert.deepEqual(statuses[2].restarts, { count: 1, reason: marked });
+});

@@ -7,6 +7,7 @@ import type { Transaction } from "../../core/store/index.ts";
 import type { FormatMigration } from "../migration.ts";
 import { AnyRecord, recordsIn, rewrite } from "../records.ts";
 import { migrateDeploys } from "./deploys.ts";
+import { markMessages } from "./messages.ts";
 import { addStackNames } from "./stack-names.ts";
 import { Binding, migrateStorage, ReplicaData, recordsFrom, systemDirectory } from "./storage.ts";
 import { addWireguardPhase, dropEtcdAddress } from "./wireguard.ts";
@@ -45,6 +46,7 @@ export const from4: FormatMigration = {
     migrateSpecs(transaction);
     migrateDeploys(transaction);
     addStackNames(transaction);
+    markMessages(transaction);
     addWireguardPhase(transaction);
   },
 
