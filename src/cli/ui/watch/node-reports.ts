@@ -1,6 +1,6 @@
 import { WeftClient } from "../../../api/client/index.ts";
 import type { ContainerSummary, Event, Finding, FlowReport, NodeList, NodePing } from "../../../api/index.ts";
-import { type Job, type Jobs, messageOf } from "../../../core/index.ts";
+import { isWeftError, type Job, type Jobs, messageOf } from "../../../core/index.ts";
 import { callDaemon, type UiDeps } from "./call-daemon.ts";
 import { ClusterFlows } from "./cluster-flows.ts";
 import { withKnownEnds } from "./flow-ends.ts";
@@ -83,7 +83,7 @@ export class NodeReports {
           ? this.#withLastKnown(await client.clusterContainers())
           : local(await client.containers()),
     }));
-    this.#poll("probes", async (client) => ({ pings: scope === "host" ? [] : await client.pingNodes() }));
+    this.#poll("probes", async (client) => ({ pings: scope === "host" ? [] : await pingsOf(client) }));
     this.#poll("checks", async (client) => ({
       checks: scope === "cluster" ? await client.clusterDoctor() : local(await client.doctor()),
     }));
@@ -189,6 +189,13 @@ export class NodeReports {
       return list.Failure === undefined || last === undefined ? list : { ...list, Items: last.Items };
     });
   }
+}
+
+/** Read-only users can't send probes, so their map has no round-trip times. */
+function pingsOf(client: WeftClient): Promise<readonly NodePing[]> {
+  return client
+    .pingNodes()
+    .catch((error: unknown) => (isWeftError(error, "READ_ONLY") ? [] : Promise.reject(error)));
 }
 
 /** Whether a container is restarting or unhealthy, but the checks have not reported it yet. */

@@ -275,3 +275,9 @@ test("keeps only the last 200 events received, sorted by time", () => {
     );
   });
 });
+
+test("the map is complete for a read-only user, who may not probe the nodes", () =>
+  withWatch({ pingNodes: () => Promise.reject(new WeftError("READ_ONLY", "denied")) }, async ({ watch }) => {
+    await watch.untilComplete();
+    assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings], [[], []]);
+  }));
