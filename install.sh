@@ -591,6 +591,8 @@ install_files() {
   if [ -e $home ]; then mv $home "$work/old"; fi
   mv "$work/new" $home
   sync -f $home
+  # The daemon looks up the group when it starts.
+  groupadd -fr weft-readonly || warn "Cannot create the weft-readonly group, so read-only access is unavailable"
   if has_systemd; then
     systemctl daemon-reload
     systemctl try-restart weft.service || true # start_daemon reports failures

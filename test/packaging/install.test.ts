@@ -350,3 +350,15 @@ test("install.sh lets the firewall close ports with --close-ports, or after a ye
   assert.match(onHost("PORTS=3; run --from 2.0.0 --close-ports"), /exit 0\n$/);
   assert.match(onHost("PORTS=4; run --from 2.0.0 --yes"), /exit 0\n$/);
 });
+
+for (const [installer, command] of [
+  ["install.sh", "MANAGER=pacman run --from 2.0.0"],
+  ["the packages' script", `sh ${repositoryDir()}/packaging/debian/postinst configure 1.0.0`],
+])
+  test(`${installer} creates the read-only group before an upgrade restarts the daemon`, () => {
+    const output = onHost(`preinstall 1.0.0; sed -i /^weft-readonly:/d /etc/group
+      rm bin/systemctl; printf '#!/bin/sh\\necho $1 with $(grep -o ^weft-readonly /etc/group)\\n' > bin/systemctl
+      chmod +x bin/systemctl; cp bin/systemctl bin/deb-systemd-invoke
+      ${command}`);
+    assert.match(output, /^try-restart with weft-readonly$/m);
+  });
