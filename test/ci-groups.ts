@@ -74,6 +74,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/e2e/daemon/container-lifecycle.full.test.ts",
     "test/e2e/daemon/doctor.full.test.ts",
     "test/e2e/daemon/invalid-requests.full.test.ts",
+    "test/e2e/daemon/read-only.full.test.ts",
     "test/e2e/etcd-guard.full.test.ts",
     "test/e2e/fast-path/paths.full.test.ts",
     "test/e2e/host-firewall/other-paths.full.test.ts",
