@@ -50,6 +50,16 @@ function lastKnown({ gossiped, installed, notice, host }: NodeView): Endpoints {
   return [...noticed, ...known.filter(({ id }) => !ids.has(id))];
 }
 
+/** Dates the joins that seem to be in the future by this host's clock, so that their first connections count. */
+export function withLearnedTimes(desired: Endpoints, installed: Endpoints, now: number): Endpoints {
+  const previous = new Map(installed.map((one) => [one.id, one]));
+  return desired.map((one) => {
+    const known = previous.get(one.id);
+    const learned = known !== undefined && known.since === one.since ? known.learned : now;
+    return learned !== undefined && learned < (one.since ?? 0) ? { ...one, learned } : one;
+  });
+}
+
 /** Returns the updates that turn `installed` into `desired`, removals first. */
 export function endpointUpdates(installed: Endpoints, desired: Endpoints): readonly RemoteUpdate[] {
   const previous = new Map(installed.map((one) => [one.id, one]));

@@ -61,6 +61,7 @@ const Entry = z.object({
     .optional(),
   backend: Backend.optional(),
   labels: LabelDigests.optional(),
+  since: z.number().optional(),
 });
 
 /** The node-level fields included in every entry a node publishes. */

@@ -21,7 +21,7 @@ import { holderKey } from "../records/address-holders.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { shutdownNoticeTable } from "../records/node-status.ts";
 import { type ClusterNetwork, type NodeRecord, networkTable, nodeTable } from "../records/records.ts";
-import { desiredEndpoints, endpointUpdates, type NodeView } from "./desired-endpoints.ts";
+import { desiredEndpoints, endpointUpdates, type NodeView, withLearnedTimes } from "./desired-endpoints.ts";
 import type { DroppedEntries } from "./dropped-entries.ts";
 import { validEndpoints } from "./endpoint-claims.ts";
 import { readEntry } from "./endpoint-entry.ts";
@@ -290,7 +290,8 @@ export class RemoteEndpoints {
     };
     const validate = (endpoints: readonly RemoteRecord[]) =>
       this.#validate(record, { node, endpoints, previous: installed, reject }, onRead);
-    const updates = endpointUpdates(installed, desiredEndpoints(view, validate));
+    const desired = withLearnedTimes(desiredEndpoints(view, validate), installed, this.#init.clock.now());
+    const updates = endpointUpdates(installed, desired);
     if (updates.length > 0) this.#unsettled.set(`${network} ${id}`, source);
     return updates;
   }

@@ -20,6 +20,8 @@ export interface Announcement {
   readonly backend?: Backend | undefined;
   /** Digests of the container's labels, for policy selectors. Unset until the labels are known. */
   readonly labels?: LabelDigests | undefined;
+  /** When the endpoint joined its sandbox (Unix time in ms). */
+  readonly since?: number | undefined;
   /** Driver-specific data for the drivers on other hosts. */
   readonly announced?: Readonly<Record<string, string>> | undefined;
 }

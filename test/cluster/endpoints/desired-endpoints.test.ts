@@ -1,6 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { desiredEndpoints, type NodeView } from "../../../src/cluster/endpoints/desired-endpoints.ts";
+import {
+  desiredEndpoints,
+  type NodeView,
+  withLearnedTimes,
+} from "../../../src/cluster/endpoints/desired-endpoints.ts";
 import type { RemoteRecord } from "../../../src/network/cnm/index.ts";
 import { addressOf, idOf, network } from "../gossip/gossip-cluster.ts";
 
@@ -49,3 +53,16 @@ for (const [title, view, expected] of cases)
       expected,
     ),
   );
+
+test("an endpoint's join is no later than when this host first saw it, even if its node's clock is ahead", () => {
+  const [past, future] = [
+    { ...box, since: 900 },
+    { ...task, since: 5000 },
+  ];
+  const first = withLearnedTimes([past, future], [], 1000);
+  assert.deepEqual(first, [past, { ...future, learned: 1000 }]);
+  assert.deepEqual(withLearnedTimes([past, future], first, 9000), first);
+  const rejoined = { ...task, since: 8000 };
+  assert.deepEqual(withLearnedTimes([rejoined], first, 9000), [rejoined]);
+  assert.deepEqual(withLearnedTimes(both, [], 1000), both);
+});

@@ -196,7 +196,7 @@ async function joinNetwork(
 
 /** Builds the record of a join, and picks its interface name. Throws INTERFACE_NAME_IN_USE. */
 function newJoin(
-  { tables }: CnmContext,
+  { tables, clock }: CnmContext,
   driver: Driver,
   sandbox: SandboxRecord,
   { priority = 0, links = {}, handover, interfaceName }: JoinOptions,
@@ -210,6 +210,7 @@ function newJoin(
     sandbox: sandbox.id,
     ifname: isNamedByWeft ? (interfaceName ?? freeInterfaceName(result.interfacePrefix ?? "eth", taken)) : "",
     order: Math.max(0, ...others.map(({ order }) => order)) + 1,
+    since: clock.now(),
     priority,
     ...(aliases.length > 0 && { links: aliases }),
     ...(handover && { handover }),

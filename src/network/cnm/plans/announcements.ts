@@ -30,6 +30,7 @@ export function publishedNames(
         macAddress: driver.cluster === undefined ? undefined : macAddress,
         backend: join?.backend,
         labels: labels === undefined ? undefined : truncateDigests(labels),
+        since: join?.since,
         announced: join?.result?.announced,
       }),
     },

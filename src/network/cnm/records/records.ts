@@ -95,6 +95,8 @@ const JoinRecord = recordOf({
   handover: Handover.optional(),
   /** Per-sandbox join sequence number. Determines the order of entries in /etc/hosts. */
   order: z.number(),
+  /** When the join began (Unix time in ms). Earlier traffic on its addresses belongs to another endpoint. */
+  since: z.number().optional(),
   /** The endpoint with the highest priority provides the sandbox's default gateway. */
   priority: z.number(),
   /** Sandbox-private aliases for other containers on the network. */
@@ -170,6 +172,10 @@ export const RemoteRecord = recordOf({
   backend: withoutLimits(Backend).optional(),
   /** Hashed container labels. Unset if not yet known, or if this is a node's own address. */
   labels: withoutLimits(LabelDigests).optional(),
+  /** When the endpoint joined its sandbox (Unix time in ms), by its own host's clock. */
+  since: z.number().optional(),
+  /** When this host learned of the join. Set only if that precedes `since`, because the other clock is ahead. */
+  learned: z.number().optional(),
   /** Set while the endpoint's host is unresponsive, which removes the endpoint from DNS. */
   silent: z.literal(true).optional(),
   /** Set while the remote host's daemon is down, so the endpoint can't reply to new peers. */

@@ -16,7 +16,7 @@ import { allPlans, Planner, plansFor } from "../plans/planner.ts";
 import { listenerType, resolverTypes } from "../plans/resolver/resolver.ts";
 import { abandoned, isConnected, markedConnected } from "../records/endpoint-state.ts";
 import { attachmentsOf } from "../records/lookups.ts";
-import type { SandboxRecord } from "../records/records.ts";
+import type { EndpointRecord, SandboxRecord } from "../records/records.ts";
 import { isLive } from "../records/tables.ts";
 import { sandboxDeletion } from "../sandboxes/delete-sandbox.ts";
 import { resume } from "./interrupted-removals.ts";
@@ -41,6 +41,7 @@ export async function restore(context: RecoveryContext, allocator: BuiltinAlloca
 
   // Catch up with what changed on the host while weft was down.
   await context.commit({ sandboxes: withNewResolvConf(context) }, "startup");
+  await context.commit({ endpoints: rejoinedEndpoints(context) }, "startup");
   reservePorts(context);
   const { changed: services } = reserveMeshPorts(context, [...tables.services.all()], { onlyOpen: true });
   await context.commit({ services }, "startup");
@@ -127,6 +128,22 @@ function hasLostNetns(
   } catch (error) {
     return isKernelError(error, "ENOENT");
   }
+}
+
+/** Restarts the joins of sandboxes whose namespace must be recreated. They keep their addresses, but not their connections. */
+function rejoinedEndpoints({ tables, facts, paths, clock }: RecoveryContext): readonly EndpointRecord[] {
+  const isRecreated = ({ id, externalNetns }: SandboxRecord) => {
+    try {
+      facts.netnsIdentity(externalNetns ?? paths.netns(id));
+      return false;
+    } catch (error) {
+      return isKernelError(error, "ENOENT");
+    }
+  };
+  return [...tables.sandboxes.all()]
+    .filter(isRecreated)
+    .flatMap(({ id }) => tables.endpointsIn(id).filter(isConnected))
+    .map((endpoint) => ({ ...endpoint, join: { ...endpoint.join, since: clock.now() } }));
 }
 
 /** Detects other firewalls. Failure is not fatal, because weft's own rules don't depend on them. */
