@@ -125,6 +125,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
     "test/docs/migrate-from-compose.full.test.ts",
     "test/cli/ui/page/appearance.full.test.ts",
     "test/cli/ui/page/lab.full.test.ts",
+    "test/cli/ui/page/power-loss.full.test.ts",
   ],
   /** A second pass over tests from other groups, which CI runs with WEFT_FAST_PATH=1. */
   "fast-path": [

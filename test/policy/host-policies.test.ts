@@ -212,7 +212,7 @@ test("a dry run lists the open connections that a new policy would block", async
     flow(1, "web", "db", 5432),
     flow(2, "web", "db", 5432),
     flow(3, "api", "db", 5432),
-    flow(4, "web", "db", 80, { tcpState: 7 }),
+    flow(4, "web", "db", 80, { tcpState: 7, status: 2 }),
     flow(5, "web", "db", 81),
   ];
   for (const number of [1, 2]) fixture.host(number).facts.flows.set("host", flows);

@@ -22,6 +22,7 @@ export function decodeTcpInfo(bytes: Uint8Array) {
     unacknowledged: info.readUInt32LE(24),
     sinceSentMs: info.readUInt32LE(44),
     sinceReceivedMs: info.readUInt32LE(52),
+    sinceAcknowledgedMs: info.readUInt32LE(56),
     rttMs: info.readUInt32LE(68) / 1000,
     retransmitted: info.readUInt32LE(100),
     receivedBytes: Number(info.readBigUInt64LE(128)),

@@ -26,10 +26,13 @@ export interface SamplerDeps {
  */
 const maxPerClient = 200;
 
+/** A denial's start is derived from a timeout, and must not seem to precede a container that has just started. */
+const denialTimeErrorMs = 1000;
+
 const igmp = 2;
 
 /** An aggregate of connections with the same client, server, protocol and port. */
-type Aggregate = Omit<TrackedConnection, "id" | "isOpen"> & { readonly count: number };
+type Aggregate = Omit<TrackedConnection, "id" | "isOpen" | "isReset"> & { readonly count: number };
 
 /** Samples this host's connections, failing attempts and policy denials, reporting changes since the last sample. */
 export class FlowSampler {
@@ -39,6 +42,8 @@ export class FlowSampler {
   #before = new Map<string, number>();
   #now = new Map<string, number>();
   #wasPartial = false;
+  /** When the previous sample began (Unix time in ms). */
+  #sampledAt: number | undefined;
 
   /**
    * Set `isAlone` if no other node is sampling. Otherwise, to avoid duplicates, only the server's node
@@ -53,6 +58,8 @@ export class FlowSampler {
   async sample(): Promise<readonly FlowReport[]> {
     const { policies } = this.#deps.controller;
     const failing = await this.#deps.attempts.failing();
+    const previous = this.#sampledAt;
+    this.#sampledAt = this.#deps.clock.now();
     const { connections, isPartial } = await policies.connections();
     const Reason = `too many connections (only ${connections.length} were read)`;
     const gaps: FlowReport[] =
@@ -60,14 +67,12 @@ export class FlowSampler {
     this.#wasPartial = isPartial;
     const { denied, lost } = policies.denials();
     const evaluator = policies.evaluator();
-    const isFirst = this.#now.size === 0;
+    const isFirst = previous === undefined;
     [this.#before, this.#now] = [this.#now, new Map()];
 
-    const changes = connections.flatMap(({ id, bytes, ...attempt }) => {
-      const key = `${id} ${keyOf(attempt)}`;
-      const [count, more] = [this.#before.has(key) ? 0 : 1, this.#delta(key, bytes ?? 0)];
-      return count + more > 0 ? { ...attempt, count, bytes: bytes === undefined ? undefined : more } : [];
-    });
+    const changes = connections.flatMap(
+      (connection) => this.#changeOf(evaluator, connection, previous) ?? [],
+    );
     const losses = new Map<string, number>();
     for (const [source, count] of lost)
       losses.set(this.#nameOf(evaluator, source), this.#delta(`lost ${source}`, count));
@@ -95,12 +100,33 @@ export class FlowSampler {
   async deniedBy(proposed: ScopedPolicies): Promise<readonly Flow[]> {
     const { policies } = this.#deps.controller;
     const { connections } = await policies.connections(Number.POSITIVE_INFINITY); // a sample could miss one
-    const open = connections.filter(({ isOpen }) => isOpen);
     const now = policies.evaluator();
+    const open = connections.filter(
+      (one) => one.isOpen && !now.endsOf(one, one.lastActive).some(({ isGone }) => isGone),
+    );
     const passing = open
       .filter((one) => now.evaluate(one).verdict !== "denied")
       .map((one) => ({ ...one, count: 1 }));
     return this.#flowsOf(policies.evaluator(proposed), passing).filter(({ Verdict }) => Verdict === "denied");
+  }
+
+  /**
+   * Returns what a connection adds to its flow. A flow ends with either of its endpoints, except that a connection
+   * which began after the `previous` sample is reported once, so that short-lived containers aren't missed.
+   */
+  #changeOf(
+    evaluator: PolicyEvaluator,
+    { id, bytes, isReset, ...connection }: TrackedConnection,
+    previous: number | undefined,
+  ): Aggregate | undefined {
+    const key = `${id} ${keyOf(connection)}`;
+    const [count, more] = [this.#before.has(key) ? 0 : 1, this.#delta(key, bytes ?? 0)];
+    if (count + more === 0) return undefined;
+    const isNew = count > 0 && previous !== undefined;
+    const lastActive = isNew ? Math.max(previous, connection.lastActive) : connection.lastActive;
+    const gone = evaluator.endsOf(connection, lastActive).filter(({ isGone }) => isGone);
+    if (isNew ? gone.some(({ kind }) => kind !== "container") : isReset || gone.length > 0) return undefined;
+    return { ...connection, lastActive, count, bytes: bytes === undefined ? undefined : more };
   }
 
   /** Returns a counter's increase since the last sample. A decrease means the counter was reset. */
@@ -114,8 +140,13 @@ export class FlowSampler {
     const { hostnameOf, clock } = this.#deps;
     const sums = new Map<string, Aggregate>();
     for (const one of connections) {
-      const { count = 0, bytes } = sums.get(keyOf(one)) ?? {};
-      sums.set(keyOf(one), {
+      // An address may have changed hands between two connections.
+      const owners = evaluator
+        .endsOf(one, one.lastActive)
+        .map((end) => end.kind === "container" && end.member.id);
+      const key = `${keyOf(one)} ${owners}`;
+      const { count = 0, bytes } = sums.get(key) ?? {};
+      sums.set(key, {
         ...one,
         count: count + one.count,
         bytes: bytes === undefined ? one.bytes : bytes + (one.bytes ?? 0),
@@ -123,7 +154,7 @@ export class FlowSampler {
     }
     const Time = timeText(clock.now());
     return [...sums.values()].flatMap((sum) => {
-      const result = evaluator.evaluate(sum);
+      const result = evaluator.evaluate(sum, sum.lastActive);
       const { client, server } = result;
       if (sum.protocol === igmp || sum.server.startsWith("ff02:")) return []; // kernel multicast membership traffic
       const isOwn = isLocal(server) || (isLocal(client) && (this.#isAlone || server.kind !== "container"));
@@ -149,7 +180,7 @@ export class FlowSampler {
     } as const;
     if (stats.Count === 0) return undefined;
     if (denial.of === "connection") {
-      const result = evaluator.evaluate({ ...denial, isForwarded: true }, at);
+      const result = evaluator.evaluate({ ...denial, isForwarded: true }, at + denialTimeErrorMs);
       return { ...flowView(result, denial.protocol, hostnameOf), ...stats, ...outdated(result) };
     }
     const result = evaluator.evaluateLookup(denial.sandbox, denial.name);

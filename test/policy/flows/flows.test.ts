@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { mock, test } from "node:test";
 import type { FlowQuery, FlowReport } from "../../../src/api/index.ts";
+import { KernelError } from "../../../src/linux/kernel/kernel-error.ts";
 import { flowFilter } from "../../../src/policy/flows/flow-filter.ts";
 import { sampleFlow } from "../../api/fake-service.ts";
 import { dbPolicy, policyFixture } from "../policy-fixture.ts";
@@ -74,7 +75,7 @@ test("enables bridge connection tracking only while a client is streaming flows"
     flow(1, "web", "api", 80, { bytes: 150 }),
     flow(2, "web", "api", 80, { bytes: 7 }),
   ]);
-  assert.deepEqual(await taken(), ["host1: web api:80 allowed 1 57"]);
+  assert.deepEqual(await taken(), ["host1: web api:80 allowed 1 7"]);
   const scan = Array.from({ length: 210 }, (_, at) => flow(10 + at, "203.0.113.1", "api", 1 + at));
   facts.flows.set("host", [...scan, flow(3, "api", "203.0.113.1", 80)]);
   assert.deepEqual(
@@ -90,6 +91,7 @@ test("attributes a denied flow to the container that had the IP at the time", as
   const world = await policyFixture();
   const { fixture, apply, address, sandboxes, during } = world;
   await apply([dbPolicy]);
+  await fixture.pass(10);
   await during(sandboxes.web.delete());
   const { controller, facts } = fixture.host(1);
   await fixture.pass(2);
@@ -126,6 +128,46 @@ test("attributes a denied flow to the container that had the IP at the time", as
   assert.match((await following.taken()).join(), /^missing host2 the node is \w+$/);
   for (const follow of [false, true])
     assert.match((await reader(world, { follow }).taken()).join(), /missing host2 (the )?node is /);
+});
+
+test("a flow ends when its client's node loses power, and the next owner of the address doesn't inherit it", async () => {
+  const world = await policyFixture();
+  const { fixture, apply, flow, address, during, sandboxes } = world;
+  await apply([dbPolicy]);
+  const { controller, facts } = fixture.host(1);
+  facts.sysctls.set("net/netfilter/nf_conntrack_tcp_timeout_established", "432000");
+  const { time } = fixture.cluster;
+  const lastPacket = time.monotonic();
+  const flows = async () => {
+    const timeoutSeconds = 432_000 - Math.ceil((time.monotonic() - lastPacket) / 1000);
+    facts.flows.set("host", [flow(1, "db", "api", 80, { tcpState: 3, status: 2, timeoutSeconds })]);
+    return (await reader(world, { to: "api" }).taken()).filter((line) => !line.startsWith("missing"));
+  };
+  assert.deepEqual(await flows(), ["host1: db api:80 allowed 1 -"]);
+  await fixture.host(2).powerOff();
+  await fixture.pass(30);
+  assert.deepEqual(await flows(), []);
+
+  // `db` starts again with its address, but without its sockets.
+  const restarted = fixture.host(2);
+  const isGone = mock.method(restarted.facts, "netnsIdentity", (path) => {
+    const isSandbox = path === sandboxes.db.key;
+    if (isSandbox) throw new KernelError({ errno: 2, call: "open", object: path });
+    return restarted.facts.namespaces.get(path) ?? path;
+  });
+  await during(restarted.start());
+  isGone.mock.restore();
+  await fixture.pass(10);
+  assert.equal(controller.policies.evaluator().endOf(address("db"))?.member.silent, undefined);
+  assert.deepEqual(await flows(), []);
+
+  const other = fixture.host(2).controller;
+  for (const sandbox of other.sandboxes()) await during(sandbox.delete());
+  const endpoints = [{ network: other.network("front"), ipv4Address: address("db") }];
+  await during(other.createSandbox("heir", { endpoints, labels: { given: {}, ofImage: {} } }));
+  await fixture.pass(3);
+  assert.equal(controller.policies.evaluator().endOf(address("db"))?.member.name, "heir");
+  assert.deepEqual(await flows(), []);
 });
 
 test("filters flows by source, destination, port and network", () => {

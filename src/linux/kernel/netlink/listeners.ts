@@ -13,6 +13,7 @@ const SOCK_DIAG_BY_FAMILY = 20;
 /** Listening socket states: TCP_LISTEN, or TCP_CLOSE for unconnected UDP (include/net/tcp_states.h). */
 const listenState = { tcp: tcpStates.listen, udp: 7 } as const;
 const INET_DIAG_INFO = 2;
+const withTcpInfo = 1 << (INET_DIAG_INFO - 1);
 
 /** struct inet_diag_req_v2 and struct inet_diag_msg from include/uapi/linux/inet_diag.h. */
 const query = struct({
@@ -100,6 +101,8 @@ export interface ConnectedSocket {
   readonly isServer: boolean;
   /** True once either end has finished sending. */
   readonly isClosing: boolean;
+  /** How long the peer has been silent at least. */
+  readonly idleMs: number;
 }
 
 /** Start of Linux's default ephemeral port range (ip_local_port_range in ip(7)). */
@@ -107,14 +110,24 @@ export const minEphemeralPort = 32_768;
 /** FIN_WAIT1, FIN_WAIT2, CLOSE_WAIT, LAST_ACK and CLOSING (include/net/tcp_states.h). */
 const closingStates = (1 << 4) | (1 << 5) | (1 << 8) | (1 << 9) | (1 << 11);
 
+/** The kernel keeps a socket's times in ticks, of which there are at least 100 in a second. */
+const maxTickMs = 10;
+
 /** Returns a namespace's open TCP connections, up to a fixed limit. Throws KernelError. */
 export function listConnectedSockets(netnsPath: string): readonly ConnectedSocket[] {
   const states = (1 << tcpStates.established) | (1 << listenState.tcp) | closingStates;
-  const selection = { protocol: "tcp", states } as const;
+  const selection = { protocol: "tcp", states, extensions: withTcpInfo } as const;
   const sockets = listSockets(netnsPath, selection, limits.connections, ({ payload }) => {
     const { family, state, address, port, peer, peerPort } = diagMsg.read(payload);
-    const isClosing = state !== tcpStates.established;
-    return { address: addressOf(family, address), port, peer: addressOf(family, peer), peerPort, isClosing };
+    const { sinceReceivedMs, sinceAcknowledgedMs } = tcpInfoIn(payload);
+    return {
+      address: addressOf(family, address),
+      port,
+      peer: addressOf(family, peer),
+      peerPort,
+      isClosing: state !== tcpStates.established,
+      idleMs: Math.max(0, Math.min(sinceReceivedMs, sinceAcknowledgedMs) - maxTickMs),
+    };
   });
   const served = new Set(sockets.filter(({ peerPort }) => peerPort === 0).map(({ port }) => port));
   return sockets
@@ -138,19 +151,23 @@ export function listTcpSockets(
   ports: Pick<Selection, "port" | "peerPort">,
 ): readonly TcpSocket[] {
   const states = (1 << tcpStates.established) | (1 << tcpStates.synSent) | (1 << tcpStates.closeWait);
-  const selection = { protocol: "tcp", states, extensions: 1 << (INET_DIAG_INFO - 1), ...ports } as const;
+  const selection = { protocol: "tcp", states, extensions: withTcpInfo, ...ports } as const;
   return listSockets(netnsPath, selection, limits.detailed, ({ payload }) => {
     const { family, port, peer, peerPort, inode, waiting } = diagMsg.read(payload);
-    const { info = Buffer.alloc(0) } = infoAttributes.read(payload.subarray(diagMsg.size));
     return {
       port,
       peer: addressOf(family, peer),
       peerPort,
       isOwned: inode !== 0,
       unreadBytes: waiting,
-      ...decodeTcpInfo(info),
+      ...tcpInfoIn(payload),
     };
   });
+}
+
+function tcpInfoIn(payload: NetlinkMessage["payload"]): TcpInfo {
+  const { info = Buffer.alloc(0) } = infoAttributes.read(payload.subarray(diagMsg.size));
+  return decodeTcpInfo(info);
 }
 
 /** Returns how many bytes are waiting in the UDP sockets on a port, including overhead. Throws KernelError. */

@@ -14,6 +14,7 @@ import { isLive } from "../records/tables.ts";
 import { applyPlans, leavesObjectsInKernel, stagePlans } from "./apply.ts";
 import type { CommitContext } from "./commit-context.ts";
 import { type Affected, affectedBy } from "./dependencies.ts";
+import { recordRemoteDeparture } from "./policy-changes.ts";
 import {
   type Change,
   listChanges,
@@ -77,6 +78,8 @@ export async function commit(
 
   // Nothing is awaited from here until the first plans are queued, so no later commit can overtake them.
   setInMemory(context, changes);
+  for (const { table, before, after } of changes)
+    if (table === "remotes" && before && !after) recordRemoteDeparture(context, before);
   const affected = plans === "skip" ? {} : affectedBy(context, changes);
   let applied: Applied = { removed: Promise.resolve() };
   if (plans === "stage") await stagePlans(context, affected);

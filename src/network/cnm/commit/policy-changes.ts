@@ -5,8 +5,10 @@ import { deepEqual } from "../../../core/index.ts";
 import { hostNetns, linkIdentity } from "../../../linux/kernel/index.ts";
 import type { Changes, OwnerId, Wanted } from "../../../linux/reconciler/index.ts";
 import { endpointOwner } from "../plans/owners.ts";
-import { policyPlans } from "../plans/policies/policy-plans.ts";
-import type { PolicyPlans } from "../plans/policies/policy-state.ts";
+import { isMember, remoteMember } from "../plans/policies/members.ts";
+import { isTracked, policyPlans } from "../plans/policies/policy-plans.ts";
+import type { Membership } from "../plans/policies/policy-state.ts";
+import type { RemoteRecord } from "../records/records.ts";
 import type { CommitContext } from "./commit-context.ts";
 
 const noChanges: Changes = new Map();
@@ -27,7 +29,8 @@ export function policyChanges(context: CommitContext, changes: Changes): Changes
         (changes.get(endpointOwner(id)) ?? reconciler.desired.wantedBy(endpointOwner(id))).length > 0,
       exists: (link) => reconciler.cache.get(linkIdentity(hostNetns, link)) !== undefined,
     });
-    recordDepartures(context, planned);
+    const gone = [...(state.planned?.memberships ?? [])].filter(([id]) => !planned.memberships.has(id));
+    for (const [, membership] of gone) recordDeparture(context, membership);
     state.planned = { ...planned, revision: tables.revision + state.revision };
   }
 
@@ -54,10 +57,13 @@ function isSame(current: readonly Wanted[], next: readonly Wanted[]): boolean {
 /** How many recently disconnected containers to remember. */
 const maxDeparted = 1000;
 
-function recordDepartures({ policyState: state, clock }: CommitContext, { memberships }: PolicyPlans): void {
-  const left = clock.now();
-  const gone = [...(state.planned?.memberships ?? [])].flatMap(([id, entry]) =>
-    memberships.has(id) ? [] : { ...entry, left },
-  );
-  if (gone.length > 0) state.departed = [...state.departed, ...gone].slice(-maxDeparted);
+function recordDeparture({ policyState: state, clock }: CommitContext, membership: Membership): void {
+  state.departed = [...state.departed, { ...membership, left: clock.now() }].slice(-maxDeparted);
+}
+
+/** Remembers a container that has left another host, if its connections or denials can be in this host's kernel. */
+export function recordRemoteDeparture(context: CommitContext, remote: RemoteRecord): void {
+  const network = context.tables.networks.get(remote.network);
+  if (network !== undefined && isMember(remote) && isTracked(context, network))
+    recordDeparture(context, { network, member: remoteMember(remote) });
 }

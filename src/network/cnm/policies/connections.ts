@@ -9,6 +9,7 @@ import { isTracked } from "../plans/policies/policy-plans.ts";
 import { isOnHost } from "../records/lookups.ts";
 import type { ConnectionTuple } from "./evaluator.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
+import { idleTimes } from "./idle-time.ts";
 import { isDeniedProbe, isProbeIn } from "./own-probes.ts";
 import { isTrackedByHost, maxFlows, passesBridge, untrackedFlows } from "./untracked-flows.ts";
 
@@ -17,6 +18,10 @@ export interface TrackedConnection extends ConnectionTuple {
   /** Unique among current connections. */
   readonly id: string;
   readonly isOpen: boolean;
+  /** Set if one end has reset it, which is also how the next owner of an address answers a leftover connection. */
+  readonly isReset: boolean;
+  /** When its last packet passed (Unix time in ms), rounded up by at most a second. */
+  readonly lastActive: number;
   /** Bytes in both directions. Only available if flow monitoring was on when the connection started. */
   readonly bytes: number | undefined;
 }
@@ -32,7 +37,7 @@ export interface ConnectionList {
  * connections are included. Throws KernelError.
  */
 export async function listConnections(context: CnmContext, max = maxFlows): Promise<ConnectionList> {
-  const { tables, drivers, facts } = context;
+  const { tables, drivers, facts, clock } = context;
   const untracked = [...tables.networks.all()].filter(
     (network) =>
       drivers.get(network.driver)?.bridging !== undefined &&
@@ -41,33 +46,28 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
   );
   const staleTests = untracked.map((network) => passesBridge(context, network));
   const flows = await facts.trackedFlows({ max: max + 1 });
-  const isProbe = isProbeIn(context);
+  const [isProbe, idleMsOf, now] = [isProbeIn(context), idleTimes(facts), clock.now()];
   const tracked = flows
-    .filter(({ tcpState }) => tcpState !== conntrack.TCP_CONNTRACK_SYN_SENT) // not a connection until it is answered
+    // It isn't a connection until it is answered. A packet to a peer that is gone can create an entry in any state.
+    .filter(({ tcpState, status }) => tcpState === undefined || (status & conntrack.IPS_SEEN_REPLY) !== 0)
     .filter((flow) => !isProbe(flow.original) && !staleTests.some((isStale) => isStale(flow)));
-  const connections = tracked.map(
-    ({
-      id,
-      original,
-      reply,
-      zone = 0,
-      tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED,
-      bytes,
-      mark = 0,
-    }): TrackedConnection => ({
-      ...{
-        id: String(id),
-        client: original.source,
-        server: reply.source,
-        protocol: original.protocol,
-        port: reply.sourcePort ?? 0,
-      },
-      ...{ isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED, isForwarded: zone !== 0 },
-      bytes: isOffloaded(mark) ? undefined : bytes, // conntrack has missed most of its packets
-    }),
-  );
+  const connections = tracked.map((flow): TrackedConnection => {
+    const { id, original, reply, zone = 0, tcpState = conntrack.TCP_CONNTRACK_ESTABLISHED, mark = 0 } = flow;
+    return {
+      id: String(id),
+      client: original.source,
+      server: reply.source,
+      protocol: original.protocol,
+      port: reply.sourcePort ?? 0,
+      isForwarded: zone !== 0,
+      isOpen: tcpState === conntrack.TCP_CONNTRACK_ESTABLISHED,
+      isReset: tcpState === conntrack.TCP_CONNTRACK_CLOSE,
+      lastActive: now - idleMsOf(flow),
+      bytes: isOffloaded(mark) ? undefined : flow.bytes, // conntrack has missed most of its packets
+    };
+  });
   for (const network of untracked)
-    for (const { original, isClosing } of await untrackedFlows(context, network)) {
+    for (const { original, isClosing, lastActive } of await untrackedFlows(context, network)) {
       if (isClosing || isProbe(original)) continue;
       const {
         source: client,
@@ -83,6 +83,8 @@ export async function listConnections(context: CnmContext, max = maxFlows): Prom
         protocol,
         port,
         isOpen: true,
+        isReset: false,
+        lastActive,
         bytes: undefined,
       });
     }

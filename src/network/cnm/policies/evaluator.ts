@@ -1,3 +1,7 @@
+// Addresses are reused, and sockets and conntrack entries can outlive an endpoint by days, for example if its host loses
+// power. So an address identifies an endpoint only together with a time. For a connection, that is the time of its last
+// packet: a new owner of the address has no socket for the connection, and can't continue it.
+
 import {
   deepEqual,
   familyOf,
@@ -25,9 +29,14 @@ import { localMembers, meshedPorts, type PoliciesOf, remoteMembers } from "../pl
 import { engineNetworkOf } from "../plans/policies/plan-input.ts";
 import type { PolicyState } from "../plans/policies/policy-state.ts";
 import type { NetworkRecord } from "../records/records.ts";
+import { vacantAddresses } from "./vacant-addresses.ts";
 
 /** One end of a connection, resolved to a container, a cluster host or an external address. */
-export type ResolvedEnd = { readonly address: IpAddress } & (
+export type ResolvedEnd = {
+  readonly address: IpAddress;
+  /** Set if the endpoint has ended, or its host is unresponsive. Its kind is `external` if it has been forgotten. */
+  readonly isGone?: boolean;
+} & (
   | {
       readonly kind: "container";
       readonly network: NetworkRecord;
@@ -70,11 +79,13 @@ export class PolicyEvaluator {
   readonly #policiesOf: PoliciesOf;
   readonly #ends = new Map<IpAddress, ResolvedEnd>();
   readonly #departed = new Map<IpAddress, PolicyState["departed"]>();
+  readonly #isVacant: (address: IpAddress) => boolean;
   readonly #locals: (ResolvedEnd & { readonly kind: "container" })[] = [];
 
   constructor(context: CnmContext, policiesOf: PoliciesOf) {
     this.#context = context;
     this.#policiesOf = policiesOf;
+    this.#isVacant = vacantAddresses(context);
     for (const entry of context.policyState.departed.filter(
       ({ left }) => Math.abs(context.clock.now() - left) < denialSeconds * 1000,
     ))
@@ -84,8 +95,9 @@ export class PolicyEvaluator {
     for (const { address } of context.facts.hostAddresses()) add({ address, kind: "host" });
     for (const network of context.tables.networks.all()) {
       for (const { addresses, node, macAddress } of context.tables.remotesOn(network.id))
-        for (const address of macAddress !== undefined && isNodeMac(macAddress) ? addresses : [])
-          add({ address, kind: "host", node });
+        for (const address of addresses)
+          if (macAddress !== undefined && isNodeMac(macAddress)) add({ address, kind: "host", node });
+          else add({ address, kind: "external", names: [] }); // replaced below, unless its labels are unknown
       for (const member of [...remoteMembers(context, network.id), ...localMembers(context, network.id)]) {
         const ends = member.addresses.map(
           (address) => ({ address, kind: "container", network, member, isPeer: true }) as const,
@@ -121,6 +133,11 @@ export class PolicyEvaluator {
     if (behind === undefined) return direct;
     // Egress to the host was already allowed, so only the container's ingress remains to be evaluated.
     return this.#evaluate(client, behind.server, { ...tuple, port: behind.port }, direct.decision.egress);
+  }
+
+  /** Returns the ends of a connection that was last active `at` a Unix time in ms. */
+  endsOf({ client, server }: ConnectionTuple, at: number): readonly ResolvedEnd[] {
+    return [this.#endAt(client, at), this.#endAt(server, at)];
   }
 
   /** Finds a container by IP address or local sandbox ID. Prefers its address on the network of `server`. */
@@ -211,14 +228,20 @@ export class PolicyEvaluator {
   }
 
   #endAt(address: IpAddress, at: number, client?: ResolvedEnd): ResolvedEnd {
-    const departed = this.#departed.get(address) ?? [];
-    const previous =
-      departed.find(({ left }) => left >= at) ?? (this.#ends.has(address) ? undefined : departed.at(-1));
-    if (previous !== undefined)
-      return { address, kind: "container", network: previous.network, member: previous.member, isPeer: true };
+    const hadJoined = ({ since = at }: NetworkMember) => since <= at;
+    const current = this.#ends.get(address);
+    if (current !== undefined && current.kind !== "container") return current;
+    if (current !== undefined && hadJoined(current.member))
+      return current.member.silent ? { ...current, isGone: true } : current;
+    const previous = this.#departed.get(address)?.findLast(({ member }) => hadJoined(member));
+    // This host's rules forget a remote container as soon as it leaves, so it explains only past traffic.
+    if (previous !== undefined && (previous.member.local !== undefined || Number.isFinite(at))) {
+      const { network, member } = previous;
+      return { address, kind: "container", network, member, isPeer: true, isGone: true };
+    }
     const sandbox = client?.kind === "container" ? client.member.local?.sandbox.id : undefined;
     const names = (sandbox && this.#context.policyState.lookups.get(sandbox)?.names.get(address)) ?? [];
-    return this.#ends.get(address) ?? { address, kind: "external", names };
+    return { address, kind: "external", names, isGone: current !== undefined || this.#isVacant(address) };
   }
 
   /** Finds the local container behind the published host port that a connection targets. */

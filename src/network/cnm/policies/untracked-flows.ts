@@ -36,13 +36,16 @@ export function passesBridge(
   };
 }
 
+/** A connection, and when its peer was last heard from (Unix time in ms). */
+export type SocketFlow = conntrack.UntrackedFlow & { readonly lastActive: number };
+
 /** Lists the bridged TCP connections of local containers, from their sockets. Throws KernelError. */
 export async function untrackedFlows(
   context: CnmContext,
   network: NetworkRecord,
-): Promise<readonly conntrack.UntrackedFlow[]> {
+): Promise<readonly SocketFlow[]> {
   const members = localMembers(context, network.id).filter(({ local }) => !awaitsNetns(local.sandbox));
-  const found: (conntrack.UntrackedFlow & { readonly reporter: IpAddress })[] = [];
+  const found: (SocketFlow & { readonly reporter: IpAddress })[] = [];
   const zoneOf = zonesIn(context, network);
   for await (const slice of inSlices(members, 10))
     for (const { addresses, local } of slice)
@@ -58,6 +61,7 @@ export async function untrackedFlows(
             original: tupleOf(socket),
             zone,
             isClosing: socket.isClosing,
+            lastActive: context.clock.now() - socket.idleMs,
             reporter: socket.address,
           });
       }
@@ -77,7 +81,7 @@ export async function untrackedFlows(
     .filter(
       ({ original, reporter }) => reporter === original.destination || !locals.has(original.destination),
     )
-    .map(({ original, zone, isClosing }) => ({ original, zone, isClosing }));
+    .map(({ reporter: _, ...flow }) => flow);
 }
 
 /** Returns a key that is the same for both directions of a connection. */

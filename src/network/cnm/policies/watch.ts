@@ -1,13 +1,19 @@
 import type { Id } from "../../../core/index.ts";
 import { conntrack } from "../../../linux/kernel/netlink/index.ts";
 import type { CnmContext } from "../context/context.ts";
-import { localMembers, type PoliciesOf, recordedPolicies } from "../plans/policies/members.ts";
+import { localMembers, type PoliciesOf, recordedPolicies, remoteMembers } from "../plans/policies/members.ts";
 import { isTracked } from "../plans/policies/policy-plans.ts";
 import { isOnHost } from "../records/lookups.ts";
 import type { NetworkRecord } from "../records/records.ts";
 import { PolicyEvaluator } from "./evaluator.ts";
 import { hasBridgeNetfilter } from "./gaps.ts";
-import { flowKey, isTrackedByHost, passesBridge, untrackedFlows } from "./untracked-flows.ts";
+import {
+  flowKey,
+  isTrackedByHost,
+  passesBridge,
+  type SocketFlow,
+  untrackedFlows,
+} from "./untracked-flows.ts";
 
 type Flows = readonly conntrack.UntrackedFlow[];
 
@@ -24,7 +30,12 @@ export async function startWatch(
   policiesOf: PoliciesOf = recordedPolicies(context),
 ): Promise<void> {
   const isNew = !isTracked(context, network) && managesFlows(context, network);
-  const listOpen = async () => deniedFirst(context, await untrackedFlows(context, network), policiesOf);
+  const listOpen = async () =>
+    deniedFirst(
+      context,
+      withoutLeftovers(context, network, await untrackedFlows(context, network)),
+      policiesOf,
+    );
   let added: Flows = [];
   try {
     if (isNew) {
@@ -119,6 +130,19 @@ async function correctFlows(
 /** Indexes flows by connection. If one is listed in both directions, the first wins. */
 function byConnection(flows: Flows): ReadonlyMap<string, conntrack.UntrackedFlow> {
   return new Map(flows.toReversed().map((flow) => [flowKey(flow.original), flow]));
+}
+
+/** Drops the connections of an address's previous owner. A new conntrack entry would make them look active. */
+function withoutLeftovers(context: CnmContext, network: NetworkRecord, flows: readonly SocketFlow[]): Flows {
+  const joined = new Map(
+    remoteMembers(context, network.id).flatMap(({ addresses, since }) =>
+      addresses.map((one) => [one, since]),
+    ),
+  );
+  return flows.flatMap(({ lastActive, ...flow }) => {
+    const { source, destination } = flow.original;
+    return [source, destination].some((end) => lastActive < (joined.get(end) ?? 0)) ? [] : flow;
+  });
 }
 
 /** Sorts denied flows first, so that the denial wins if both ends claim to be the server. */

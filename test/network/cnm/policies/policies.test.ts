@@ -92,6 +92,7 @@ policyTest(
       peerPort,
       isServer,
       isClosing: false,
+      idleMs: 0,
     });
     facts.sockets.set(a.key, [socket(2, 40_000, 3, 80, false), socket(2, 81, 3, 40_001, true)]);
     facts.sockets.set(b.key, [socket(3, 80, 2, 40_000, true)]);

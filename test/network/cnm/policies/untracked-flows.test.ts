@@ -17,6 +17,7 @@ function socket(address: string, peer: string, isServer: boolean) {
     peerPort,
     isServer,
     isClosing: false,
+    idleMs: 0,
   };
 }
 
@@ -25,7 +26,7 @@ function flow(client: string, dialed: string, { server = dialed, zone = 0 } = {}
   const original = { protocol: 6, source, sourcePort: 40_000, destination, destinationPort: 80, zone };
   return {
     id: 1,
-    status: 0,
+    status: 2,
     tcpState: 3,
     zone,
     original,
@@ -200,4 +201,17 @@ test("the first policy corrects a client that posed as the server while flows we
     { name: "db", network: "app", select: { container: "db" }, ingress: [] },
   ]);
   assert.deepEqual(changesIn(fixture), [`delete 0, add ${web}`, `delete 1, add ${web}`]);
+});
+
+test("doesn't add a conntrack entry for a socket that the previous owner of an address left behind", async () => {
+  const fixture = new RecordFixture();
+  const network = fixture.network("app", { scope: "global" });
+  fixture.container("db", { app: "10.1.0.2" });
+  fixture.remote("old", "app", "10.1.0.8", { since: 1000 });
+  fixture.remote("new", "app", "10.1.0.9", { since: 8000 });
+  fixture.now = 10_000;
+  const idle = (peer: string) => ({ ...socket("10.1.0.2", peer, true), idleMs: 5000 });
+  fixture.facts.sockets.set("db", [idle("10.1.0.8"), idle("10.1.0.9")]);
+  await startWatch(fixture.context, network);
+  assert.deepEqual(changesIn(fixture), ["delete 0, add 10.1.0.8"]);
 });

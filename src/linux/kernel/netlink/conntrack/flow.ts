@@ -58,13 +58,16 @@ export interface Flow {
   readonly bytes?: number | undefined;
 }
 
-/** The {@link Flow.tcpState} of a connection whose SYN has had no reply. */
-export const TCP_CONNTRACK_SYN_SENT = 1;
 /** The {@link Flow.tcpState} of an established connection. */
 export const TCP_CONNTRACK_ESTABLISHED = 3;
 /** The states of a half-closed connection, before and after conntrack sees the FIN acknowledged. */
 export const TCP_CONNTRACK_FIN_WAIT = 4;
 export const TCP_CONNTRACK_CLOSE_WAIT = 5;
+/** The state of a connection that one end has reset. */
+export const TCP_CONNTRACK_CLOSE = 8;
+/** Bits of {@link Flow.status}: a reply has been seen, and the flow is a full connection or a UDP stream. */
+export const IPS_SEEN_REPLY = 0x2;
+export const IPS_ASSURED = 0x4;
 /** How long weft has conntrack remember a half-closed connection that is idle. */
 export const halfClosedSeconds = 3600;
 

@@ -10,10 +10,12 @@ export {
   type Flow,
   type FlowTuple,
   halfClosedSeconds,
+  IPS_ASSURED,
+  IPS_SEEN_REPLY,
+  TCP_CONNTRACK_CLOSE,
   TCP_CONNTRACK_CLOSE_WAIT,
   TCP_CONNTRACK_ESTABLISHED,
   TCP_CONNTRACK_FIN_WAIT,
-  TCP_CONNTRACK_SYN_SENT,
 } from "./flow.ts";
 export { type FlowFilter, type FlowHints, matchesFlow } from "./flow-filter.ts";
 export {

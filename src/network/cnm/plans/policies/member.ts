@@ -8,6 +8,10 @@ export interface NetworkMember extends PolicyContainer {
   readonly id: Id;
   readonly name: string;
   readonly addresses: readonly IpAddress[];
+  /** When the container got its addresses (Unix time in ms). Unset if an older release connected it. */
+  readonly since?: number | undefined;
+  /** Set while the container's host is unresponsive. */
+  readonly silent?: true | undefined;
   /** Set for a container on this host. */
   readonly local?: { readonly endpoint: EndpointRecord; readonly sandbox: SandboxRecord };
   /** Set for a container on another host. */

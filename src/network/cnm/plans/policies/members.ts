@@ -90,18 +90,22 @@ const localMember = memoize((endpoint: EndpointRecord) =>
       id: endpoint.id,
       name: sandbox.containerId,
       addresses: withMeshAddress(endpoint.network, { addresses, backend: endpoint.join?.backend }),
+      since: endpoint.join?.since,
       ...containerOf(sandbox),
       local: { endpoint, sandbox },
     };
   }),
 );
-const remoteMember = memoize(
-  ({ id, network, names: [name = ""], addresses, backend, labels, node }: RemoteRecord): NetworkMember => ({
-    id,
-    name,
-    addresses: withMeshAddress(network, { addresses, backend }),
-    labels,
-    node,
+/** Memoized like a local member. */
+export const remoteMember = memoize(
+  (remote: RemoteRecord): NetworkMember => ({
+    id: remote.id,
+    name: remote.names[0] ?? "",
+    addresses: withMeshAddress(remote.network, remote),
+    since: remote.learned ?? remote.since,
+    silent: remote.silent,
+    labels: remote.labels,
+    node: remote.node,
   }),
 );
 
@@ -129,13 +133,12 @@ export function meshedPorts({ tables }: PlanView, endpoint: EndpointRecord): rea
  * a service backend, since this host may forward clients to it.
  */
 export function remoteMembers({ tables }: PlanView, network: Id): readonly NetworkMember[] {
-  return tables
-    .remotesOn(network)
-    .filter(
-      ({ labels, backend, macAddress }) =>
-        (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress)),
-    )
-    .map(remoteMember);
+  return tables.remotesOn(network).filter(isMember).map(remoteMember);
+}
+
+/** Whether {@link remoteMembers} includes a remote endpoint. */
+export function isMember({ labels, backend, macAddress }: RemoteRecord): boolean {
+  return (labels ?? backend) !== undefined && !(macAddress && isNodeMac(macAddress));
 }
 
 /** Whether a network has policies whose rules this host's kernel can't load. */

@@ -15,7 +15,7 @@ import { driverOf, type PlanView } from "../view.ts";
 import { localMembers, policyRecordOf, recordedPolicies } from "./members.ts";
 import { nameRulesOf } from "./name-rules.ts";
 import { type Claims, planInputOf } from "./plan-input.ts";
-import type { LocalMembership, PolicyPlans } from "./policy-state.ts";
+import type { Membership, PolicyPlans } from "./policy-state.ts";
 
 /** Enables conntrack byte counters. Only affects flows created while it is on. */
 const accounting: KernelObject = {
@@ -66,7 +66,7 @@ export function policyPlans(view: PlanView, { isLinked, exists }: EndpointLinks)
   };
   const byNetwork = new Map<Id, PolicyPlan>();
   const sandboxes = new Set<SandboxRecord>();
-  const memberships = new Map<Id, LocalMembership>();
+  const memberships = new Map<Id, Membership>();
   const claims: Claims = new Set();
 
   for (const network of tables.networks.all()) {

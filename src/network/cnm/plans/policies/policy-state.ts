@@ -14,7 +14,7 @@ export interface PolicyState {
    * Recently disconnected containers, oldest first. They are kept so that lingering connections can still be
    * attributed to them.
    */
-  departed: readonly (LocalMembership & { readonly left: number })[];
+  departed: readonly (Membership & { readonly left: number })[];
   /** Recent trace probes, oldest first, and when they were announced (Unix time in ms). */
   probes: readonly (ProbeBatch & { readonly at: number })[];
   /** Reconciler owner IDs of the policy rules that are currently installed. */
@@ -43,10 +43,10 @@ export interface PolicyPlans {
   readonly wanted: Map<OwnerId, readonly Wanted[]>;
   readonly byNetwork: ReadonlyMap<Id, PolicyPlan>;
   /** Keyed by endpoint ID. */
-  readonly memberships: ReadonlyMap<Id, LocalMembership>;
+  readonly memberships: ReadonlyMap<Id, Membership>;
 }
 
-export interface LocalMembership {
+export interface Membership {
   readonly network: NetworkRecord;
   readonly member: NetworkMember;
 }
