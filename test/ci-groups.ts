@@ -100,6 +100,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   ],
   /** Clusters under faults and load. */
   faults: [
+    "test/diagnostics/trace/application/all-clear.full.test.ts",
     "test/e2e/cluster/encryption/conversion.full.test.ts",
     "test/e2e/cluster/faults.full.test.ts",
     "test/e2e/cluster/lifecycle.full.test.ts",

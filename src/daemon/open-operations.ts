@@ -171,6 +171,7 @@ export async function openOperations(
       registry,
       prober,
       attempts,
+      problems: async () => [],
       host,
       facts,
       events,

@@ -21,6 +21,7 @@ export { blockedPortsRpc } from "./firewall-notes.ts";
 export { HostServices } from "./host-services.ts";
 export { allHistories } from "./manager/deploy-views.ts";
 export { type ProxyView, proxyViews } from "./manager/proxy-views.ts";
+export { claimsOf } from "./manager/route-claims.ts";
 export { boundVolumes } from "./manager/routes.ts";
 export { servicesWith } from "./manager/service-secrets.ts";
 export { Services } from "./manager/services.ts";
@@ -42,7 +43,7 @@ export {
   virtualTable,
 } from "./model/records.ts";
 export { firstTcpPorts } from "./model/served-ports.ts";
-export { composeNamesOf, usesRelay } from "./model/traefik-config.ts";
+export { composeNamesOf, isTraefik, traefikLabelsOf, usesRelay } from "./model/traefik-config.ts";
 export type { DigestOf, ReadImage } from "./pin-image.ts";
 export { runningTask } from "./running-task.ts";
 export { assertNoWriters } from "./scheduler/cutover.ts";

@@ -50,6 +50,16 @@ test("parses a URL, and never repeats its credentials in an error", () => {
     assert.throws(() => parseUrl(text, false), /invalid URL(?!.*hunter2)/, text);
 });
 
+test("leaves the source of a lone URL to the daemon", async () => {
+  const { calls } = await weft(["trace", "https://shop.example.org/cart"]);
+  assert.partialDeepStrictEqual(calls.at(-1)?.[1], {
+    From: "",
+    To: "shop.example.org",
+    Port: 443,
+    Http: { Path: "/cart" },
+  });
+});
+
 test("traces an outside client, given a port, an address or a URL", async () => {
   const usual = { Protocol: "tcp", WaitSeconds: 60, Verbose: false };
   for (const [args, request] of [

@@ -29,12 +29,13 @@ export type TraceTimings = z.infer<typeof TraceTimings>;
 /** Body of POST /v1/trace. */
 export const TraceRequest = z
   .strictObject({
-    From: z.string().min(1).max(400).meta({
+    From: z.string().max(400).default("").meta({
       description:
-        "Source container (any engine), service, task or node. Use CONTAINER@NODE to specify the container's node.",
+        "Source container (any engine), service, task or node. Use CONTAINER@NODE to specify the container's node. If omitted, the node requests To itself, and if that fails, also traces the service that serves it.",
     }),
     To: z.string().min(1).max(253).optional().meta({
-      description: "Destination name or IP address. If omitted, traces what the source is failing to reach.",
+      description:
+        "Destination name or IP address. If omitted, checks the source as a whole, with one GET request to each replica that serves HTTP.",
     }),
     Port: z
       .number()

@@ -19,16 +19,23 @@ interface TraceOptions {
 
 const help = `
 FROM is a container (any engine), service, task or node. TO is an internal or external name or address.
-Without TO, weft diagnoses the connections and DNS lookups that FROM has been failing to make.
 With a port, the probe is a real TCP connection or UDP datagram. Without one, it is a ping.
-No application data is sent unless TO is an http:// or https:// URL.
+No application data is sent to TO unless it is an http:// or https:// URL.
 Exits with code 0 if the connection works and FROM's own attempts aren't failing.
+
+Without TO, weft checks every replica of FROM: its state, its log, and failed connections from and to it.
+If FROM serves HTTP, each replica gets one GET request, and one more goes through Traefik if that routes to it.
+To choose the request or prevent it, give the container the label weft.http=PORT[/PATH] or weft.http=none.
+Exits with code 0 only if weft could observe FROM and found nothing wrong.
+
+Given only a URL, the node requests it, and follows a failure to the service behind it.
 
 To debug a published port, give the client's IP address as FROM, or "outside" if you don't know it.
 weft then sends nothing from there: it waits for you to connect, and follows that connection.
 
 Examples:
   weft trace web
+  weft trace https://shop.example.com/cart
   weft trace web db:5432
   weft trace web http://api/health
   weft trace web 1.1.1.1:53/udp
@@ -38,8 +45,8 @@ Examples:
 
 export function traceCommand(command: Command, context: CliContext): void {
   addFormatOption(command, "--format <format>")
-    .argument("<from>", "Source of the probe")
-    .argument("[to]", "TO[:PORT][/udp], or a URL (default: what FROM is failing to reach)")
+    .argument("<from>", "Source of the probe, or a URL")
+    .argument("[to]", "TO[:PORT][/udp], or a URL (default: check FROM as a whole)")
     .option("--size <bytes>", "Size of the large probes (default: the MTU)", parseSize)
     .option(
       "--wait <duration>",
@@ -64,6 +71,7 @@ export function traceCommand(command: Command, context: CliContext): void {
 
 function probeRequest(From: string, to: string | undefined, options: TraceOptions): TraceRequest {
   const { size, ipv6, insecure, verbose, wait } = options;
+  if (to === undefined && From.includes("://")) return probeRequest("", From, options);
   const request = { From, IPv6: ipv6 === true, Verbose: verbose === true };
   if (to === undefined)
     return { ...request, Protocol: "tcp", ...(wait !== undefined && { WaitSeconds: wait }) };

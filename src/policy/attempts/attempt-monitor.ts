@@ -73,13 +73,15 @@ interface StoppedContainer extends Pick<ContainerAttempts, "container" | "failed
 const pollMs = 10_000;
 /** How long a new container is watched. */
 const startupWatchMs = 15_000;
+/** How long a request must go without a response to count as awaited. */
+const overdueMs = 3000;
 /** How long a resolver may take to get through its search domains. A newer failed lookup may still succeed. */
 const searchMs = 1000;
 /**
- * Containers polled before other work gets a turn, stopped containers whose failures are kept, and destinations
- * reported per container, so that a scan can't crowd out other containers.
+ * Containers polled before other work gets a turn, stopped containers whose failures are kept, destinations
+ * reported per container, so that a scan can't crowd out other containers, and the times of probes that are kept.
  */
-const limits = { batch: 50, stopped: 64, reported: 10 } as const;
+const limits = { batch: 50, stopped: 64, reported: 10, probes: 64 } as const;
 const noLookups: Lookups = { failed: [], names: new Map() };
 
 /** One container. Times are monotonic, in ms. */
@@ -94,6 +96,7 @@ interface Observed {
   watch: { readonly counters: ReturnType<AttemptKernel["countSyns"]>; until: number } | undefined;
   log: readonly Dialed[];
   unattributed: { readonly count: number; readonly at: number } | undefined;
+  probedAt: readonly number[];
 }
 
 /** A container's place on a network. */
@@ -192,15 +195,23 @@ export class AttemptMonitor {
     return Promise.all([...this.#stopped.values()].reverse().map(describe));
   }
 
-  /** Returns the servers that a container has connected or sent data to in the last `withinMs`. */
-  recentPeers(sandbox: Id, withinMs: number): readonly Destination[] {
+  /**
+   * Returns the servers that a container has connected or sent data to in the last `withinMs`, and those that have
+   * owed it a response for seconds.
+   */
+  recentPeers(sandbox: Id, withinMs: number): readonly (Destination & { readonly awaitedMs?: number })[] {
     const one = this.#running.get(sandbox);
     if (one === undefined) return [];
     const since = this.#deps.clock.monotonic() - withinMs;
     const pooled = this.#kernel
       .listSockets(one.netns)
-      .filter((socket) => socket.sent > 0 && socket.sinceSentMs < withinMs && socket.port >= minEphemeralPort)
-      .map(({ peer, peerPort }) => ({ address: peer, port: peerPort }));
+      .filter(({ sent, port }) => sent > 0 && port >= minEphemeralPort)
+      .flatMap(({ peer: address, peerPort: port, sinceSentMs, sinceReceivedMs, receivedBytes }) => {
+        // A server that has never sent anything may only collect logs or metrics.
+        const isAwaited = sinceSentMs > overdueMs && sinceSentMs <= sinceReceivedMs && receivedBytes > 0;
+        if (isAwaited && withinMs > overdueMs) return { address, port, awaitedMs: sinceSentMs };
+        return sinceSentMs < withinMs ? { address, port } : [];
+      });
     return [...one.log.filter(({ acceptedAt = since }) => acceptedAt > since), ...pooled];
   }
 
@@ -210,6 +221,12 @@ export class AttemptMonitor {
     if (one === undefined) return;
     if (one.watch === undefined) this.#poll(one, retentionMs);
     this.#guard(one, () => one.watch?.counters.ignore(ports));
+    one.probedAt = [...one.probedAt, this.#deps.clock.monotonic()].slice(-limits.probes);
+  }
+
+  /** Returns how long ago each of the latest probes left a container, in ms. */
+  sinceProbes(sandbox: Id): number[] {
+    return this.#running.get(sandbox)?.probedAt.map((at) => this.#deps.clock.monotonic() - at) ?? [];
   }
 
   #add(record: SandboxRecord): Observed | undefined {
@@ -224,6 +241,7 @@ export class AttemptMonitor {
       watch: undefined,
       log: [],
       unattributed: undefined,
+      probedAt: [],
     };
     this.#running.set(one.id, one);
     return one;

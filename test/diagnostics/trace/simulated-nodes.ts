@@ -1,6 +1,7 @@
 // Nodes that answer a trace's RPCs by replaying recorded reports.
 
 import assert from "node:assert/strict";
+import type { Problem } from "../../../src/api/index.ts";
 import { systemRandom } from "../../../src/core/index.ts";
 import type { TraceDeps } from "../../../src/diagnostics/trace/node/trace-deps.ts";
 import type { NodeReport, ProbeOutcome } from "../../../src/diagnostics/trace/protocol/evidence.ts";
@@ -18,6 +19,7 @@ export interface Network {
   readonly isDualStack?: boolean;
   readonly proxies?: rpcs.TraceTarget["proxies"];
   readonly tasks?: number;
+  readonly problems?: readonly Problem[];
   /** Set to false if the trace may look up services, which are not simulated. */
   readonly isManager?: boolean;
   /** Returns the items of another RPC's response. */
@@ -106,12 +108,13 @@ export function simulate(network: Network) {
       (options.nodes === "all" ? [] : options.nodes).map((node, at) => {
         if (rpc === rpcs.resolveRpc) legs.push(`${nodeRpc.hostnameOf(node)} to ${body.to}`);
         if (rpc === rpcs.driftRpc && at === 0) driftChecks++;
-        return { node, items: itemsOf(rpc, body, at) };
+        return { node, hostname: nodeRpc.hostnameOf(node), items: itemsOf(rpc, body, at) };
       }),
   };
   const deps = {
-    node: { nodeRpc, isManager: network.isManager ?? true },
-    controller: { sandboxes: () => [{ containerId: "a", info: () => ({}) }] },
+    node: { nodeRpc, isManager: network.isManager ?? true, records: { all: () => new Map() } },
+    controller: { sandboxes: () => [{ containerId: "a", info: () => ({}) }], services: () => [] },
+    problems: async () => network.problems ?? [],
     facts: { missingFeature: () => undefined },
     random: systemRandom,
     clock: { monotonic: () => now, sleep: async (ms: number) => (now += ms) },

@@ -11,6 +11,7 @@ import { resolveRpc, type TargetRequest } from "../protocol/rpcs.ts";
 import { type TraceResult, traceConnection } from "../trace.ts";
 import { explainDeadEnd } from "./dead-end.ts";
 import { attemptFinding } from "./dead-end-findings.ts";
+import { checkHangUp } from "./hang-up.ts";
 
 const finding = defineFindings({
   "trace/other-attempt": (a: { client: string; message: string; isOver: boolean }) => [
@@ -39,10 +40,15 @@ const finding = defineFindings({
 const maxProbed = 10;
 const maxMentioned = 3;
 
+/** Asks for every server that a container is known to have used. */
+export const anyTimeMs = Number.MAX_SAFE_INTEGER;
+
 /** A failed attempt, and the container that made it. */
 export interface Observed {
   readonly source: TraceSource;
   readonly attempt: FailedAttempt;
+  /** How long the container has been running. */
+  readonly ageMs: number;
 }
 
 /** A server that a container has used. */
@@ -64,7 +70,7 @@ export async function observe({ node }: TraceDeps, sources: readonly TraceSource
     unattributed: reports.find(({ unattributed }) => unattributed)?.unattributed,
     // An address in a report is untrusted, so it stays with its source and is only ever probed from there.
     failed: reports
-      .flatMap(({ source, failed }) => failed.map((attempt): Observed => ({ source, attempt })))
+      .flatMap(({ source, failed, ageMs }) => failed.map((attempt): Observed => ({ source, attempt, ageMs })))
       .sort((a, b) => Number(isRepeated(b.attempt)) - Number(isRepeated(a.attempt))),
     peers: reports.flatMap(({ source, peers }) => peers.map((peer) => ({ ...peer, source }))),
   };
@@ -169,7 +175,12 @@ export async function traceTarget(
   request: TargetRequest,
 ): Promise<TraceResult> {
   const result = await traceConnection(deps, source, request);
-  return result.serverError
-    ? result
-    : followedBy(result, await explainDeadEnd(deps, source, request, result));
+  if (result.serverError) return result;
+  if (causeOf(result)) return followedBy(result, await explainDeadEnd(deps, source, request, result));
+  // Hosts often ban clients that open many connections, so only a container gets another one.
+  const { address, port, protocol } = result.evidence ?? {};
+  const isPlainTcp = protocol === "tcp" && request.Http === undefined && result.servers?.length;
+  return isPlainTcp && address && port
+    ? followedBy(result, await checkHangUp(deps, source, { address, port }, result.servers?.[0]?.container))
+    : result;
 }

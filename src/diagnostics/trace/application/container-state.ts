@@ -1,15 +1,29 @@
 // Describes a container from its runtime's point of view. Sandboxes can't, because a stopped container has none.
 
-import { stripVTControlCharacters } from "node:util";
 import { z } from "zod";
 import { type HostOperations, type LogPiece, logLinesOf } from "../../../api/index.ts";
-import { type ContainerRegistry, isEngineOwned } from "../../../containers/index.ts";
-import { composeServiceLabel } from "../../../core/index.ts";
+import {
+  type ContainerRegistry,
+  isEngineOwned,
+  listenerFor,
+  listenersIn,
+} from "../../../containers/index.ts";
+import {
+  addressPart,
+  composeServiceLabel,
+  familyOf,
+  resolverAddress,
+  serviceLabel,
+} from "../../../core/index.ts";
 import { type EngineApi, findContainer, listContainers } from "../../../engines/index.ts";
+import type { Sandbox } from "../../../network/cnm/index.ts";
+import { isUnspecified } from "../../../network/ports/index.ts";
 import { logPieces, type OutputLine, wholeLines } from "../../../services/index.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { ContainerState } from "../protocol/application-rpcs.ts";
 import { limits } from "../protocol/evidence.ts";
+import { httpLabel } from "./http-target.ts";
+import { excerptOf, maxLineLength } from "./log-errors.ts";
 
 export interface ContainerSources {
   readonly registry: Pick<ContainerRegistry, "all">;
@@ -19,12 +33,12 @@ export interface ContainerSources {
 }
 
 type Deps = ContainerSources & Pick<TraceDeps, "controller" | "attempts" | "clock">;
-type RuntimeState = Omit<ContainerState, "failed" | "networks">;
+type Serving = Pick<ContainerState, "addresses" | "ports" | "published" | "httpLabel">;
+type RuntimeState = Omit<ContainerState, "failed" | "networks" | "sinceProbesMs" | keyof Serving>;
 
 const timeoutMs = 2000;
-/** Enough to get past the stack frames and access log lines that follow an error message. */
-const logTail = 200;
-const maxLineLength = 300;
+/** Enough for several occurrences of an error, with the stack frames and access log lines between them. */
+const logTail = 2000;
 
 /** Returns the container with that name, alias or Compose service. Prefers a running one, then the newest. */
 export async function containerState(deps: Deps, name: string): Promise<ContainerState | undefined> {
@@ -35,12 +49,47 @@ export async function containerState(deps: Deps, name: string): Promise<Containe
   if (state === undefined) return undefined;
   const sandbox = deps.controller.sandboxes().find(({ containerId }) => containerId === state.container);
   const stopped = (await deps.attempts.stopped()).find(({ container }) => container === state.container);
+  const sinceProbesMs = sandbox ? deps.attempts.sinceProbes(sandbox.id) : [];
   const { failed = [] } = (sandbox ? await deps.attempts.inspect(sandbox.id) : stopped) ?? {};
   const ids =
     sandbox?.endpoints().map(({ networkId }) => networkId) ??
     (state.status === "running" ? [] : stopped?.memberships.map(({ network }) => network));
   const networks = deps.controller.networks().flatMap(({ id, name }) => (ids?.includes(id) ? name : []));
-  return { ...state, networks: networks.slice(0, limits.items), failed: [...failed] };
+  return {
+    ...state,
+    ...servingOf(deps, sandbox),
+    sinceProbesMs,
+    networks: networks.slice(0, limits.items),
+    failed: [...failed],
+  };
+}
+
+function servingOf({ controller }: Deps, sandbox: Sandbox | undefined): Serving {
+  if (sandbox === undefined || sandbox.info().hostNetns) return { addresses: [], ports: [], published: [] };
+  const labels = sandbox.info().labels?.given ?? {};
+  const addresses = sandbox
+    .endpoints()
+    .flatMap((endpoint) => endpoint.record().addresses.map(({ address }) => addressPart(address)))
+    .sort((a, b) => familyOf(a) - familyOf(b));
+  const listeners = (listenersIn(sandbox.key)("tcp", []) ?? []).filter(
+    ({ address }) => address !== resolverAddress,
+  );
+  const ports = [...new Set(listeners.map(({ port }) => port))]
+    .sort((a, b) => a - b)
+    .map((port) => ({ port, address: addresses.find((one) => listenerFor(listeners, one, port)) }));
+  const mesh = controller
+    .services()
+    .flatMap(({ name, ports }) => (name === labels[serviceLabel] ? ports : []));
+  const published = [
+    ...mesh.filter(({ on }) => on === undefined),
+    ...sandbox.ports().filter(({ hostAddress }) => isUnspecified(hostAddress) && familyOf(hostAddress) === 4),
+  ].flatMap(({ protocol, port, hostPort }) => (protocol === "tcp" ? { port, hostPort } : []));
+  return {
+    addresses: addresses.slice(0, limits.items),
+    ports: ports.slice(0, limits.items),
+    published: published.slice(0, limits.items),
+    httpLabel: labels[httpLabel]?.slice(0, maxLineLength),
+  };
 }
 
 async function runtimeState(
@@ -115,30 +164,4 @@ export function isolationOf(runtime = ""): ContainerState["isolatedBy"] {
 function healthOf(status: string | undefined, output = ""): ContainerState["health"] {
   if (status !== "starting" && status !== "unhealthy") return undefined;
   return { status, output: output.trim().slice(-maxLineLength) };
-}
-
-type LogLine = Pick<OutputLine, "Time" | "Text">;
-
-/** How programs commonly mark an error. This only chooses a line to quote, and never decides a trace's result. */
-const errorWords =
-  /\b(err|fatal|panic|emerg|crit|denied|refused|failed|invalid|timed out|critical)\b|(error|exception)\b(?!["']?[:=] ?(null|false|0|nil|""))/i;
-
-/** Picks the last line and the last error. Skips indented continuations, and the footer of a Node.js crash. */
-export function excerptOf(
-  lines: readonly LogLine[],
-  now: number,
-): Pick<ContainerState, "lastLogLine" | "lastError"> {
-  const plain = lines
-    .map(({ Time, Text }) => ({ Time, Text: stripVTControlCharacters(Text.slice(0, 2 * maxLineLength)) }))
-    .filter(({ Text }) => /\w/.test(Text));
-  const messages = plain.filter(({ Text }) => !/^(\s|Node\.js v\d)/.test(Text));
-  const quote = ({ Text }: LogLine) => Text.trim().slice(0, maxLineLength);
-  const [last, error] = [
-    messages.at(-1) ?? plain.at(-1),
-    messages.findLast(({ Text }) => errorWords.test(Text)),
-  ];
-  return {
-    lastLogLine: last && quote(last),
-    lastError: error && { text: quote(error), sinceMs: Math.max(0, now - Date.parse(error.Time)) || 0 },
-  };
 }

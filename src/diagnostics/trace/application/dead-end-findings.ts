@@ -3,8 +3,9 @@
 import { defineFindings, type Finding, type TraceCause } from "../../../api/index.ts";
 import { capitalized, type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { agoText, attemptText, currentMs, type FailedAttempt } from "../../../policy/index.ts";
-import type { ContainerState, Neighbor } from "../protocol/application-rpcs.ts";
+import type { ContainerState, LoggedError, Neighbor } from "../protocol/application-rpcs.ts";
 import { hostGatewayAdvice } from "../verdict/names.ts";
+import { latestError, recurringErrors } from "./log-errors.ts";
 
 const finding = defineFindings({
   "trace/no-task/name-owner": (a: Lookup) => ["problem", `${a.client} cannot resolve ${a.name}.`],
@@ -19,6 +20,13 @@ const finding = defineFindings({
   "trace/logged-error": (a: LogLine & { sinceMs: number; advice: string }) => [
     "note",
     `${a.container} logged an error ${agoText(a.sinceMs)}: "${a.line}".`,
+    a.advice,
+  ],
+  "trace/app-failing/recurring-error": (
+    a: LogLine & { count: number; sinceMs: number; advice: string; kind: string },
+  ) => [
+    a.kind === "rejection" ? "warning" : "problem",
+    `${a.container} keeps logging an error (at least ${a.count} times, the last ${agoText(a.sinceMs)}): "${a.line}".`,
     a.advice,
   ],
   "trace/last-line": (a: LogLine) => ["note", `Last log line of ${a.container}: "${a.line}".`],
@@ -74,10 +82,13 @@ type Lookup = { client: string; name: string };
 type Advised = { message: string; advice: string };
 type LogLine = { container: string; line: string };
 
+/** A container's state, and its node. */
+export type LocatedState = ContainerState & { readonly node: Id; readonly hostname: string };
+
 /** A container, or a service and the task that best explains its state. */
 export interface Subject {
   readonly service?: { readonly name: string; readonly problem: string | undefined };
-  readonly state: (ContainerState & { readonly node: Id; readonly hostname: string }) | undefined;
+  readonly state: LocatedState | undefined;
 }
 
 /** Where a connection ended, and what is around it. */
@@ -98,6 +109,8 @@ export interface DeadEnd {
 /** Causes that the server's own output is likely to explain. */
 const serverCauses: readonly TraceCause[] = ["no-task", "not-accepting", "http", "tls"];
 const maxListed = 5;
+/** How old an error may be to explain why a server fails now, or why it exited. */
+const recentMs = 15_000;
 
 /** Returns what explains a connection that failed for `cause`. */
 export function deadEndFindings(cause: TraceCause, end: DeadEnd): readonly Finding[] {
@@ -155,18 +168,38 @@ export function problemText({ service, state }: Subject): string | undefined {
     return `${name} ${how}${status === "restarting" ? ", and is restarting" : ""}.`;
   }
   if (health?.status === "unhealthy") return `${name} is failing its health check: "${health.output}".`;
-  if (health?.status === "starting") return `${name} has not passed its health check yet.`;
+  if (health?.status === "starting")
+    return `${name} has not passed its health check yet${health.output && `: "${health.output}"`}.`;
   return engine !== "weft" && networks.length === 0
     ? `${name} is running, but not on a weft network.`
     : undefined;
 }
 
-/** Quotes the error that a container has logged in the last `withinMs`, if any. */
-export function loggedError(subject: Subject, withinMs = currentMs, advice = ""): readonly Finding[] {
-  const { container = "", lastError } = subject.state ?? {};
-  if (lastError === undefined || lastError.sinceMs >= withinMs) return [];
-  const { text: line, sinceMs } = lastError;
-  return [finding("trace/logged-error", container, { container, line, sinceMs, advice })];
+/** Quotes the latest occurrence of an error. */
+export function errorFinding(
+  container: string,
+  { text: line, agesMs: [sinceMs = 0] }: LoggedError,
+  advice = "",
+): Finding {
+  return finding("trace/logged-error", container, { container, line, sinceMs, advice });
+}
+
+/** Reports the errors that a container keeps logging, and that `isWanted`. `service` is the one that it is a task of. */
+export function recurringFindings(
+  state: LocatedState,
+  service: string | undefined,
+  isWanted: (line: string) => boolean = () => true,
+): readonly Finding[] {
+  const { container, engine, hostname } = state;
+  const advice = service
+    ? `See \`weft service logs ${service}\`.`
+    : `See \`${engine} logs ${container}\` on ${hostname}.`;
+  return recurringErrors(state)
+    .filter(({ text }) => isWanted(text))
+    .map(({ text: line, kind, agesMs }) => {
+      const facts = { container, line, kind, count: agesMs.length, sinceMs: agesMs[0] ?? 0, advice };
+      return finding("trace/app-failing/recurring-error", container, facts);
+    });
 }
 
 /** Introduces the diagnosis of an attempt. */
@@ -177,7 +210,12 @@ export function attemptFinding(client: string, attempt: FailedAttempt): Finding 
 /** Returns what a container was failing to reach, and what it logged. Any last line may explain why it `isDown`. */
 function detailsOf({ state }: Subject, isDown: boolean): readonly Finding[] {
   if (state === undefined) return [];
-  const { container, failed, lastError } = state;
+  const { container, failed, errors } = state;
+  // The last error of a container that has stopped never gets old.
+  const error = latestError(
+    errors,
+    state.status === "running" ? recentMs : (state.exit?.sinceMs ?? 0) + recentMs,
+  );
   const attempt = failed.find(({ sinceLastMs }) => state.status !== "running" || sinceLastMs < currentMs);
   const line = isDown ? state.lastLogLine : undefined;
   return [
@@ -185,7 +223,7 @@ function detailsOf({ state }: Subject, isDown: boolean): readonly Finding[] {
     ...(attempt && "address" in attempt && attempt.address === "::1"
       ? [finding("trace/ipv6-localhost", container, { port: attempt.port })]
       : []),
-    ...(lastError?.text === line ? [] : loggedError({ state })),
+    ...(error && error.text !== line ? [errorFinding(container, error)] : []),
     ...(line ? [finding("trace/last-line", container, { container, line })] : []),
   ];
 }

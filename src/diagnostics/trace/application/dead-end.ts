@@ -6,13 +6,25 @@ import { type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { Services } from "../../../services/index.ts";
 import { causeOf, type Diagnosis } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
-import type { TraceSource } from "../probing/find.ts";
+import { serviceOf, type TraceSource } from "../probing/find.ts";
 import { type Neighbor, neighborsRpc, stateRpc } from "../protocol/application-rpcs.ts";
 import type { TargetRequest } from "../protocol/rpcs.ts";
 import type { TraceResult } from "../trace.ts";
 import { contextOf, type Evidence } from "../verdict/trace-context.ts";
 import { destinationsOf } from "../verdict/verdict.ts";
-import { deadEndFindings, type Subject } from "./dead-end-findings.ts";
+import {
+  deadEndFindings,
+  type LocatedState,
+  ownFailure,
+  problemText,
+  type Subject,
+} from "./dead-end-findings.ts";
+
+/** A running container of an application. */
+export interface Replica {
+  readonly source: TraceSource;
+  readonly state: LocatedState;
+}
 
 /** A node that doesn't respond only means less detail. */
 const idleMs = 3000;
@@ -78,12 +90,16 @@ async function describeServer(
   service: string | undefined,
 ) {
   const { receiver } = evidence ? destinationsOf(evidence) : {};
+  // A task that has just been restarted isn't listening yet, but its predecessor's crash says why.
+  const owner = cause === "no-listener" ? serviceOf(deps, receiver?.container) : undefined;
+  const crashed = owner === undefined ? undefined : await describe(deps, owner);
+  if (crashed?.state?.status === "exited") return crashed;
   if (receiver?.container) return describe(deps, receiver.container, [receiver.node.id]);
   return service !== undefined && cause === "no-task" ? describe(deps, service) : undefined;
 }
 
 /** Returns the service that has a name or alias on one of the `networks`. */
-export function serviceBehind(
+function serviceBehind(
   { controller }: TraceDeps,
   name: string,
   networks: readonly string[],
@@ -123,8 +139,32 @@ export async function describe(
   return { service: { name, problem }, state: status.desired === 0 ? undefined : state };
 }
 
+/** Describes those of `sources` that are running containers. */
+export async function describeReplicas(
+  deps: TraceDeps,
+  sources: readonly TraceSource[],
+): Promise<readonly Replica[]> {
+  const describeOne = async (source: TraceSource) => {
+    const { state } = (source.container && (await describe(deps, source.container, [source.node]))) || {};
+    return state?.status === "running" ? { source, state } : [];
+  };
+  return (await Promise.all(sources.map(describeOne))).flat();
+}
+
+/** Explains a container or service that has stopped or is otherwise unwell, from what it last tried and logged. */
+export async function explainOwnProblem(deps: TraceDeps, subject: Subject | undefined): Promise<Diagnosis> {
+  if (subject === undefined || problemText(subject) === undefined) return { findings: [] };
+  const { node, networks = [], failed: [attempt] = [] } = subject.state ?? {};
+  const [name, port] = attempt?.outcome === "unresolved" ? [attempt.name] : [undefined, attempt?.port];
+  const [neighbors, server] = await Promise.all([
+    attempt && node ? neighborsOf(deps, node, networks, port) : [],
+    name === undefined ? undefined : describe(deps, serviceBehind(deps, name, networks) ?? name),
+  ]);
+  return { findings: ownFailure(subject, { neighbors, server }) };
+}
+
 /** Lists the containers that share one of `networks` with a container on the node `origin`. */
-export async function neighborsOf(
+async function neighborsOf(
   { node }: TraceDeps,
   origin: Id,
   networks: readonly string[],

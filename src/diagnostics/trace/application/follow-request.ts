@@ -9,17 +9,20 @@ import { statusText } from "../checks/http.ts";
 import { causeOf, type Diagnosis, followedBy } from "../diagnosis.ts";
 import type { TraceDeps } from "../node/trace-deps.ts";
 import type { TraceSource } from "../probing/find.ts";
+import type { LoggedError } from "../protocol/application-rpcs.ts";
 import type { HttpOutcome } from "../protocol/evidence.ts";
 import type { TargetRequest } from "../protocol/rpcs.ts";
 import type { TraceResult } from "../trace.ts";
 import { observe, type Peer, probeAttempts, targetRequest, traceTarget } from "./attempts.ts";
 import { describe } from "./dead-end.ts";
-import { logAdvice, loggedError, problemText } from "./dead-end-findings.ts";
+import { errorFinding, logAdvice, problemText } from "./dead-end-findings.ts";
+import { isHttpPort } from "./http-target.ts";
+import { latestError, sharesMessage } from "./log-errors.ts";
 
 /** Through how many servers a request is followed, as in Traefik, nginx and the application. */
 const maxServers = 3;
 /** A response that takes longer may run into a proxy's timeout. */
-const slowMs = 1000;
+export const slowMs = 1000;
 
 const tooSlow = (client: string) => `Make that server faster, or raise the read timeout in ${client}.`;
 
@@ -76,7 +79,7 @@ export async function followRequest(
   asked: TraceResult,
   request: TraceRequest,
 ): Promise<Diagnosis> {
-  const { resend } = asked.serverError ?? {};
+  const { isSlow = false, resend } = asked.serverError ?? {};
   const story: Finding[] = [];
   const endWith = ({ findings, hops = [], evidence }: Diagnosis): Diagnosis => ({
     findings: [...asked.findings, ...story, ...findings],
@@ -85,9 +88,10 @@ export async function followRequest(
   });
   const elapsedMs = () => deps.clock.monotonic() - (asked.requestedAt ?? 0);
   let { servers = [], http } = asked;
+  let [isShared, quoted]: [boolean, LoggedError | undefined] = [false, undefined];
 
   for (let depth = 0; depth < maxServers && servers.length > 0; depth++) {
-    const { suspects, peer } = await observeRequest(deps, servers, resend, elapsedMs);
+    const { suspects, peer } = await observeRequest(deps, servers, { isSlow, resend }, elapsedMs);
     const attempts = await probeAttempts(deps, suspects, request);
     if (causeOf(attempts)) return endWith(attempts);
 
@@ -95,21 +99,28 @@ export async function followRequest(
     const subject = server?.container ? await describe(deps, server.container, [server.node]) : undefined;
     const [message, advice] = subject ? [problemText(subject), logAdvice(subject)] : [];
     if (message && advice) story.push(finding("trace/server-unwell", server?.container, { message, advice }));
-    if (subject) story.push(...loggedError(subject, elapsedMs(), advice));
+    const errors = subject?.state?.errors ?? [];
+    const own: readonly LoggedError[] = errors.filter(
+      (one) => !isShared || isAboutRequest(one, quoted, isSlow),
+    );
+    const error = latestError(own, elapsedMs());
+    if (error !== undefined) story.push(errorFinding(server?.container ?? "", error, isShared ? "" : advice));
+    quoted = error ?? quoted;
     if (peer === undefined) break;
 
     const onward = await traceTarget(deps, peer.source, targetRequest(request, peer.address, peer.port));
     servers = onward.servers ?? [];
+    isShared = http?.status !== 502 && !isHttpPort(peer.port);
     const [client, address] = [peer.source.container ?? "", formatSocketAddress(peer.address, peer.port)];
     story.push(
       finding("trace/next-server", client, { client, server: servers[0]?.container ?? "a server", address }),
     );
     // A server that is still working on the slow request may have no worker left to accept the probe.
-    const isBusy = resend === undefined && causeOf(onward) === "not-accepting";
+    const isBusy = isSlow && causeOf(onward) === "not-accepting";
     if (causeOf(onward) && !isBusy) return endWith(onward);
-    if (resend === undefined && depth === 0) story.push(finding("trace/no-response", address, { client }));
+    if (isSlow && depth === 0) story.push(finding("trace/no-response", address, { client }));
     // Only a proxy's backend gets an HTTP request. An application's peer may be a database.
-    if (resend === undefined || http?.status !== 502) continue;
+    if (isSlow || http?.status !== 502) continue;
     const direct = await requestBackend(deps, peer, request);
     story.push(direct.finding);
     http = direct.http;
@@ -119,20 +130,35 @@ export async function followRequest(
 }
 
 /**
+ * A database also logs errors about its other clients. One belongs to the request if the client logged it too, or
+ * else if it is so rare that it is unlikely to have coincided with a short request.
+ */
+function isAboutRequest(
+  { text, agesMs }: LoggedError,
+  ofClient: LoggedError | undefined,
+  isSlow: boolean,
+): boolean {
+  if (ofClient !== undefined) return sharesMessage(text, ofClient.text);
+  return !isSlow && agesMs.filter((ageMs) => ageMs < currentMs).length === 1;
+}
+
+/**
  * Returns the servers' attempts that may explain the request, and the one backend that they used for it. Repeats
  * the request if possible, because a shorter window includes less of the servers' other work.
  */
 async function observeRequest(
   deps: TraceDeps,
   servers: readonly TraceSource[],
-  resend: ServerError["resend"],
+  { isSlow, resend }: ServerError,
   elapsedMs: () => number,
 ) {
   if (resend !== undefined) await observe(deps, servers); // starts the watch
   const beforeMs = resend === undefined ? 0 : elapsedMs();
   await resend?.();
   const windowMs = elapsedMs() - beforeMs;
-  const { failed, peers } = await observe(deps, servers, windowMs);
+  const { failed, peers: used } = await observe(deps, servers, windowMs);
+  const awaited = used.filter(({ awaitedMs }) => awaitedMs);
+  const peers = isSlow && awaited.length > 0 ? awaited : used;
 
   // A server that used several backends in that time was also serving other requests.
   const [first] = peers;

@@ -18,11 +18,10 @@ export interface CheckContext {
 
 /** An HTTP request that got a 5xx status or timed out, which the server's own connections may explain. */
 export interface ServerError {
-  /**
-   * Sends the request again, and resolves once the server has had time to fail. Unset if the request was slow,
-   * because each copy could tie up one of the server's few workers.
-   */
-  readonly resend: (() => Promise<unknown>) | undefined;
+  /** A slow request is never repeated, because each copy could tie up one of the server's few workers. */
+  readonly isSlow: boolean;
+  /** Sends the request again, and resolves once the server has had time to fail. */
+  readonly resend?: (() => Promise<unknown>) | undefined;
 }
 
 /** What a check found. Texts are sentences. */

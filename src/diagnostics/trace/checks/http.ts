@@ -7,7 +7,7 @@ import type { CheckContext, CheckResult } from "./check.ts";
 import { mtuAdvice } from "./size.ts";
 
 /** Leaves time for the handshake within the RPC timeout. */
-const timeoutMs = 7000;
+export const requestTimeoutMs = 7000;
 /** Enough for a proxy to retransmit its SYN. */
 const resendTimeoutMs = 2500;
 
@@ -22,7 +22,7 @@ export async function checkHttp(
     request: { ...request.Http, host: request.host ?? request.To },
   } as const;
   const outcomes = await prober.send(
-    { ...method, timeoutMs },
+    { ...method, timeoutMs: requestTimeoutMs },
     probes.map(({ evidence }) => ({ address: evidence.address })),
   );
   const isBad = ({ http }: ProbeOutcome) =>
@@ -59,13 +59,14 @@ export async function checkHttp(
   const explained = explainRequest(server, outcome, earlier);
   const hasTimedOut = failure?.phase === "FirstByte" && explained.cause === "http";
   const packets = probes.map(({ evidence }) => ({ address: evidence.address }));
-  const isSlow = isUnanswered || status === 504;
+  const isSlow = isUnanswered || status === 504 || (timings.FirstByte ?? 0) > resendTimeoutMs;
   const resend = isSlow ? undefined : () => prober.send({ ...method, timeoutMs: resendTimeoutMs }, packets);
-  const serverError = status >= 500 || hasTimedOut ? { resend } : undefined;
+  const serverError = status >= 500 || hasTimedOut ? { isSlow, resend } : undefined;
   return { timings, findings, http: outcome.http, serverError, failure: withFailure(probe, explained) };
 }
 
-function explainRequest(
+/** Judges a request that failed. `earlier` has the results of the checks before it. */
+export function explainRequest(
   server: string,
   { http, errno, result }: ProbeOutcome,
   earlier: readonly CheckResult[],
@@ -90,7 +91,7 @@ function explainRequest(
     FirstByte: "the request",
     Body: `the response body (${bodyBytes} bytes so far)`,
   }[phase];
-  const verdict = `The connection to ${server} opens, but ${step} ${error === undefined ? `timed out after ${timeoutMs / 1000} s` : `failed: ${error}`}.`;
+  const verdict = `The connection to ${server} opens, but ${step} ${error === undefined ? `timed out after ${requestTimeoutMs / 1000} s` : `failed: ${error}`}.`;
   if (error === undefined && earlier.some(({ hasFragments }) => hasFragments))
     return {
       cause: "mtu",

@@ -57,6 +57,8 @@ export async function timeRequest(
       .on("response", (response) => {
         completePhase();
         outcome.status = response.statusCode;
+        const { location, "set-cookie": cookies } = response.headers;
+        if (location && !cookies) outcome.location = location.slice(0, maxMessageLength);
         if (response.headers["content-type"]?.startsWith("text/event-stream")) resolve(); // never ends
         response.on("error", reject).on("end", () => {
           outcome.isComplete = true;
@@ -73,12 +75,18 @@ export async function timeRequest(
   const ending = await within(
     clock,
     timeoutMs,
-    finished.then(() => true as const, errorText),
+    finished.then(
+      () => true as const,
+      (error: NodeJS.ErrnoException) => ({
+        error: errorText(error),
+        isGarbled: error.code?.startsWith("HPE_"),
+      }),
+    ),
   );
   stream.destroy();
   // A body that made progress shortly before the timeout is slow or endless, rather than stuck.
   const isArriving = ending === undefined && clock.monotonic() - lastChunkAt < timeoutMs / 3;
-  if (ending !== true && !isArriving) return { ...outcome, failure: { phase, error: ending } };
+  if (ending !== true && !isArriving) return { ...outcome, failure: { phase, ...ending } };
   completePhase();
   return outcome;
 }

@@ -40,6 +40,7 @@ const retryMs = 1000;
 /** How long to wait to see if the server closes a new connection, and the socket poll interval. */
 const closeMs = { usual: 20, hold: 250 } as const;
 const intervalMs = 4;
+const maxPartingBytes = 250;
 
 /** Per-family socket domain, IP header size and ICMP constants (RFC 792, RFC 4443 §4). */
 const families = {
@@ -157,9 +158,12 @@ async function closeConnection(
   const until = (timeoutMs: number, condition: () => boolean) =>
     waitUntil(clock, { timeoutMs, intervalMs }, condition);
   const path = pathOf(fd, probe);
-  const isClosed = () => sys.recvNow(fd, Buffer.alloc(1), "probe", sys.MSG_PEEK) === 0;
-  if (await until(path.rttMs + (kind === "hold" ? closeMs.hold : closeMs.usual), isClosed))
-    return { result: "closed", ...path };
+  const isClosed = () =>
+    sys.recvNow(fd, Buffer.alloc(1), "probe", sys.MSG_PEEK) === 0 || !tcpInfoOf(fd).isEstablished;
+  if (await until(path.rttMs + (kind === "hold" ? closeMs.hold : closeMs.usual), isClosed)) {
+    const parting = partingOf(fd);
+    return { result: parting === undefined ? "closed" : "replied", parting, ...path };
+  }
   sys.shutdown(fd, sys.SHUT_WR);
   const isAcknowledged = await until(replyTimeoutMs, () => tcpInfoOf(fd).unacknowledged === 0);
   return { result: isAcknowledged ? "replied" : "stalled", ...path };
@@ -167,7 +171,19 @@ async function closeConnection(
 
 /** A reset that follows a greeting is just an abrupt way to close. */
 function afterReset(fd: number, probe: Probe): ProbeOutcome {
-  return { result: tcpInfoOf(fd).receivedBytes > 0 ? "closed" : "reset", ...pathOf(fd, probe) };
+  const parting = partingOf(fd);
+  return { result: parting === undefined ? "reset" : "closed", parting, ...pathOf(fd, probe) };
+}
+
+/** Returns the printable part of what a server sent on a connection that it has closed, if it sent anything. */
+function partingOf(fd: number): string | undefined {
+  if (tcpInfoOf(fd).receivedBytes <= 1) return undefined; // a FIN counts as a byte
+  const bytes = Buffer.alloc(maxPartingBytes);
+  errnoOf(() => sys.recvNow(fd, bytes, "probe")); // a reset may have discarded it
+  return bytes
+    .toString("latin1")
+    .replace(/[^!-~]+/g, " ")
+    .trim();
 }
 
 function pathOf(fd: number, { address }: Probe) {

@@ -1,3 +1,4 @@
+import type { Problem } from "../../../api/index.ts";
 import type { ClusterNode } from "../../../cluster/index.ts";
 import {
   type Clock,
@@ -19,8 +20,13 @@ import type { Sender } from "../protocol/rpcs.ts";
 export interface TraceDeps {
   readonly node: ClusterNode;
   readonly controller: Controller;
-  readonly attempts: Pick<AttemptMonitor, "inspect" | "stopped" | "recentPeers" | "ignoreProbes">;
+  readonly attempts: Pick<
+    AttemptMonitor,
+    "inspect" | "stopped" | "recentPeers" | "ignoreProbes" | "sinceProbes"
+  >;
   readonly facts: Pick<HostFacts, "hostAddresses" | "missingFeature">;
+  /** The list that `weft status` shows. On a worker, it covers only that node. */
+  readonly problems: () => Promise<readonly Problem[]>;
   /** The path of the host's network namespace. */
   readonly hostNetns: string;
   readonly clock: Clock;

@@ -7,6 +7,7 @@ import {
   nodesWithTasks,
   serviceNameOf,
   stackNameTable,
+  type TaskRecord,
   taskTable,
   templateTable,
   whereTasksRun,
@@ -24,9 +25,6 @@ export interface TraceSource {
 
 /** Per-node timeout for trace RPCs. */
 export const rpcTimeoutMs = 5000;
-
-/** The most replicas whose own attempts a trace looks at. */
-const maxReplicas = 16;
 
 /**
  * Resolves a trace source, trying a local container, a task, a node, a container on another node, and then a
@@ -46,7 +44,9 @@ export async function findSources(
   if (local !== undefined)
     return [{ node: nodeRpc.own, container: local.info().hostNetns ? undefined : name }];
 
-  const [task, ...replicas] = matchTasks(knownTasks(node), name)
+  const matches = matchTasks(knownTasks(node), name);
+  const [task, ...replicas] = matches
+    .filter(({ spec }) => spec.desiredState === "running" || matches.length === 1)
     .filter(
       (one) =>
         one.node !== undefined && matchesNode(one.node) && !hasEnded(one) && one.status.state !== "assigned",
@@ -57,7 +57,6 @@ export async function findSources(
         Number(b.node === nodeRpc.own) - Number(a.node === nodeRpc.own) ||
         a.slot - b.slot,
     )
-    .slice(0, maxReplicas)
     .flatMap((one): TraceSource[] => {
       const template = node.isManager
         ? templateTable.get(node.manager.store, one.spec.template)
@@ -89,7 +88,7 @@ export async function findSources(
   const ofService = pickComposeContainer(name, candidates, (one) => `${one.container}@${one.hostname}`);
   if (ofService !== undefined) {
     const others = candidates.filter((one) => one !== ofService && one.project !== undefined);
-    return [sourceOf(ofService), ...others.slice(0, maxReplicas - 1).map(sourceOf)];
+    return [sourceOf(ofService), ...others.map(sourceOf)];
   }
   const [failed] = node.isManager ? unreachable.filter((one) => matchesNode(one.node)) : [];
   if (failed !== undefined && !controller.sandboxes().some(({ id }) => id.startsWith(reference)))
@@ -110,9 +109,13 @@ function knownTasks(node: TraceDeps["node"]) {
   return node.isManager ? taskTable.list(node.manager.store) : [...node.records.all(taskTable).values()];
 }
 
-/** Returns the name of the service that a container is a task of, if it is one. */
-export function serviceOf({ node }: TraceDeps, container: string | undefined): string | undefined {
-  const task = knownTasks(node).find(({ name }) => name === container);
+/** Returns the task that a container is, if it is one. */
+export function taskOf({ node }: TraceDeps, container: string | undefined): TaskRecord | undefined {
+  return knownTasks(node).find(({ name }) => name === container);
+}
+
+export function serviceOf(deps: TraceDeps, container: string | undefined): string | undefined {
+  const task = taskOf(deps, container);
   return task && serviceNameOf(task);
 }
 

@@ -7,6 +7,22 @@ import type { FailedAttempt } from "../../../policy/index.ts";
 import { Count, limits, Port } from "./evidence.ts";
 
 const Destination = z.object({ address: AddressText, port: Port });
+export type Destination = z.infer<typeof Destination>;
+
+/** The most distinct errors that are reported from a log, and the most occurrences of each. */
+export const logLimits = { errors: 16, occurrences: 32 } as const;
+
+/** A log line that looks like an error. `agesMs` has its occurrences, newest first. */
+const LoggedError = z.object({
+  text: StatusMessage,
+  /**
+   * A `status` is from an access log, and shows that a request failed but not why. A `rejection` is about a request that
+   * got 401, 403 or 404 from a server that serves others.
+   */
+  kind: z.enum(["message", "status", "rejection"]),
+  agesMs: listOf(Count, logLimits.occurrences),
+});
+export type LoggedError = z.infer<typeof LoggedError>;
 
 /** Attempts are repeated as probes, so a name must be one that a trace accepts. */
 const Name = z.string().min(1).max(253).pipe(StatusMessage);
@@ -29,8 +45,8 @@ export const attemptsRpc = nodeMethod({
     ageMs: Count,
     failed: listOf(Attempt, limits.items),
     unattributed: z.object({ count: Count, sinceMs: Count }).optional(),
-    /** The servers that it has used within `peersWithinMs`. */
-    peers: listOf(Destination, limits.items),
+    /** The servers that it has used within `peersWithinMs`, and those whose response it has long awaited. */
+    peers: listOf(Destination.extend({ awaitedMs: Count.optional() }), limits.items),
   }),
 });
 
@@ -44,8 +60,17 @@ const ContainerState = z.object({
   /** Set while the health check isn't passing. `output` is from its last failure. */
   health: z.object({ status: z.enum(["starting", "unhealthy"]), output: StatusMessage }).optional(),
   lastLogLine: StatusMessage.optional(),
-  /** The last log line that looks like an error. */
-  lastError: z.object({ text: StatusMessage, sinceMs: Count }).optional(),
+  /** Newest first. */
+  errors: listOf(LoggedError, logLimits.errors),
+  /** When weft last sent probes from the container. */
+  sinceProbesMs: listOf(Count, limits.items),
+  addresses: listOf(AddressText, limits.items),
+  /** The TCP ports that it listens on, lowest first. `address` is unset if other containers can't reach the port. */
+  ports: listOf(z.object({ port: Port, address: AddressText.optional() }), limits.items),
+  /** Its TCP ports that are published on all of the node's addresses. */
+  published: listOf(z.object({ port: Port, hostPort: Port }), limits.items),
+  /** The value of its `weft.http` label. */
+  httpLabel: StatusMessage.optional(),
   /** The weft networks that it is connected to, or was before it stopped. */
   networks: listOf(StatusMessage, limits.items),
   /** What it is failing to reach, or was before it stopped. */

@@ -277,9 +277,15 @@ const HttpOutcome = z.object({
   status: z.int().optional(),
   bodyBytes: Count,
   isComplete: z.boolean().optional(),
-  /** The phase that didn't complete. `error` is unset if it timed out. */
+  /** Where a redirect leads, unless it also sets a cookie, which may change the next response. */
+  location: StatusMessage.optional(),
+  /** The phase that didn't complete. `error` is unset if it timed out. `isGarbled` means that the reply wasn't HTTP. */
   failure: z
-    .object({ phase: z.enum(["TLS", "FirstByte", "Body"]), error: StatusMessage.optional() })
+    .object({
+      phase: z.enum(["TLS", "FirstByte", "Body"]),
+      error: StatusMessage.optional(),
+      isGarbled: z.boolean().optional(),
+    })
     .optional(),
 });
 export type HttpOutcome = z.infer<typeof HttpOutcome>;
@@ -297,5 +303,7 @@ export const ProbeOutcome = z.object({
   /** Set if a ping's reply doesn't prove that packets of its size can return. */
   reply: z.enum(["fragmented", "truncated"]).optional(),
   http: HttpOutcome.optional(),
+  /** What the server sent before it hung up unasked. */
+  parting: StatusMessage.optional(),
 });
 export type ProbeOutcome = z.infer<typeof ProbeOutcome>;

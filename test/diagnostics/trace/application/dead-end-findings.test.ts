@@ -32,7 +32,10 @@ const neighbors = [
 
 function db(changes: Partial<ContainerState>): Subject {
   const state = { container: "db", engine: "weft", status: "running", lastLogLine: "no password" } as const;
-  return { state: { ...state, networks: ["net"], failed: [], node: idOf(1), hostname: "east", ...changes } };
+  const empty = { errors: [], sinceProbesMs: [], addresses: [], ports: [], published: [] };
+  return {
+    state: { ...state, ...empty, networks: ["net"], failed: [], node: idOf(1), hostname: "east", ...changes },
+  };
 }
 const exited = (code: number) =>
   ({ status: "exited", exit: { code, sinceMs: 5000, isOomKilled: false } }) as const;

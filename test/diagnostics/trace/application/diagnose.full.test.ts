@@ -111,11 +111,11 @@ labTest("diagnoses what applications are failing to reach", (fixture) =>
     const answers = {
       "node2 http://node1:8088/": `^app-failing: .*502 Bad Gateway\\. ${stale}`,
       "nginx http://api/": `^app-failing: ${stale}.* a probe to api:80 works`,
-      nginx: `^app-failing: ${stale}`,
+      nginx: `^app-failing: .*502 Bad Gateway\\. ${stale}`,
       local:
-        "^no-listener: local failed to connect to 127.0.0.1:6379 .* localhost is the container itself.* Connect to redis:6379",
-      port: "^no-listener: port failed to connect to redis:6380 .* redis listens on 6379, not on 6380",
-      typo: "^unknown-name: typo failed to resolve reddis .* include .*redis:6379",
+        "^no-listener: .*local failed to connect to 127.0.0.1:6379 .* localhost is the container itself.* Connect to redis:6379",
+      port: "^no-listener: .*port failed to connect to redis:6380 .* redis listens on 6379, not on 6380",
+      typo: "^unknown-name: .*typo failed to resolve reddis .* include .*redis:6379",
       once: "^app-failing: once on node1 exited .* code 1\\. once failed to connect to 127.0.0.1:6379 .* Connect to redis:6379",
       checked: "failed to connect to \\[::1\\]:80 .* Connect to 127.0.0.1:80 instead of localhost",
       "other db:6379":

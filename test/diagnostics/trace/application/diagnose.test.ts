@@ -2,14 +2,14 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { TraceRequest } from "../../../../src/api/index.ts";
+import { findingOf, TraceRequest } from "../../../../src/api/index.ts";
 import { parseAddress } from "../../../../src/core/index.ts";
-import { excerptOf, isolationOf } from "../../../../src/diagnostics/trace/application/container-state.ts";
+import { isolationOf } from "../../../../src/diagnostics/trace/application/container-state.ts";
 import { diagnose } from "../../../../src/diagnostics/trace/application/diagnose.ts";
 import { backendFinding } from "../../../../src/diagnostics/trace/application/follow-request.ts";
 import { attemptsRpc, stateRpc } from "../../../../src/diagnostics/trace/protocol/application-rpcs.ts";
 import type { FailedAttempt } from "../../../../src/policy/index.ts";
-import { type Network, simulate } from "../simulated-nodes.ts";
+import { type Network, type Sent, simulate } from "../simulated-nodes.ts";
 import { summaryOf } from "../trace-lab.ts";
 
 const [once, repeated] = [
@@ -27,16 +27,30 @@ const loses: NonNullable<Network["loses"]> = ({ port }) =>
   port !== undefined && port !== 7777 && "underlay drops tunnel traffic";
 const target = { To: "b", Port: 7777 };
 
-async function diagnoseIn(report: (call: number) => object, request: object = {}) {
+const running = {
+  ...{ container: "a", engine: "weft", status: "running", networks: ["app"], failed: [], errors: [] },
+  ...{ sinceProbesMs: [], addresses: ["10.0.0.2"], ports: [], published: [] },
+};
+
+async function diagnoseIn(
+  report: (call: number) => object,
+  request: object = {},
+  { state, ...network }: Network & { readonly state?: object } = {},
+) {
   let calls = 0;
-  const { deps, legs } = simulate({
+  const { deps, legs, sent } = simulate({
     isManager: false,
     loses,
-    answers: (rpc) =>
-      rpc === attemptsRpc ? [{ ageMs: 3_600_000, failed: [], peers: [], ...report(calls++) }] : undefined,
+    answers: (rpc) => {
+      if (rpc === stateRpc) return [{ ...running, ...state }];
+      return rpc === attemptsRpc
+        ? [{ ageMs: 3_600_000, failed: [], peers: [], ...report(calls++) }]
+        : undefined;
+    },
+    ...network,
   });
   const trace = await diagnose(deps, TraceRequest.parse({ From: "a", ...request }));
-  return { legs, summary: `${trace.Cause ?? "ok"} ${summaryOf(trace)}` };
+  return { legs, sent, summary: `${trace.Cause ?? "ok"} ${summaryOf(trace)}` };
 }
 
 const unattributed = { count: 1, sinceMs: 0 };
@@ -93,18 +107,94 @@ test("waits for another attempt if it has missed the destination", async () => {
 });
 
 test("does not report that all is well under a runtime whose connections it can't observe", async () => {
-  const diagnoseUnder = (runtime: string) => {
-    const state = { container: "a", engine: "docker", status: "running", networks: ["app"], failed: [] };
-    const answers = new Map<unknown, object[]>([
-      [attemptsRpc, [{ ageMs: 3_600_000, failed: [], peers: [] }]],
-      [stateRpc, [{ ...state, isolatedBy: isolationOf(runtime) }]],
-    ]);
-    const { deps } = simulate({ isManager: false, answers: (rpc) => answers.get(rpc) });
-    return diagnose(deps, TraceRequest.parse({ From: "a" }));
+  const under = async (runtime: string) =>
+    (await diagnoseIn(() => ({}), {}, { state: { isolatedBy: isolationOf(runtime) } })).summary;
+  assert.match(await under("runsc"), /^not-seen .* it runs under gVisor/);
+  assert.match(await under("io.containerd.kata.v2"), /^not-seen .* it runs under Kata/);
+  assert.match(await under("runc"), /^ok /);
+});
+
+const web = { ports: [{ port: 8000, address: "10.0.0.2" }] };
+const responding = (http: object): Network => ({
+  loses: () => false,
+  replies: ({ request }) => request !== undefined && { http: { timings: {}, bodyBytes: 0, ...http } },
+});
+
+test("judges a replica by one request, and sends none to a database", async () => {
+  for (const [http, expected] of [
+    ...[200, 302, 401, 404].map(
+      (status) => [{ status }, RegExp(`^ok .* GET / with HTTP ${status}`)] as const,
+    ),
+    [{ status: 503 }, /^http .* responded with HTTP 503/],
+    [{ failure: { phase: "FirstByte" } }, /^http .* timed out/],
+  ] as const) {
+    const { summary, sent } = await diagnoseIn(() => ({}), {}, { state: web, ...responding(http) });
+    assert.match(summary, expected);
+    assert.equal(sent.filter(({ request }) => request).length, 1);
+  }
+  const state = { ports: [{ port: 5432, address: "10.0.0.2" }] };
+  const { summary, sent } = await diagnoseIn(() => ({}), {}, { state, loses: () => false });
+  assert.match(summary, /^ok .* Port 5432 accepts connections/);
+  assert.ok(sent.every(({ request }) => request === undefined));
+});
+
+test("fails a replica that hangs up on a request, but not one that speaks another protocol", async () => {
+  const after = async (failure: object) =>
+    (
+      await diagnoseIn(
+        () => ({}),
+        {},
+        { state: web, ...responding({ failure: { phase: "FirstByte", ...failure } }) },
+      )
+    ).summary;
+  assert.match(await after({ error: "socket hang up" }), /^http .* socket hang up/);
+  assert.match(await after({ error: "Expected HTTP/", isGarbled: true }), /^ok .* doesn't speak HTTP/);
+});
+
+test("forgives a working server an attempt that failed only while it was starting", async () => {
+  const report = () => ({
+    ageMs: 62_000,
+    failed: [refused(81, { count: 1, sinceFirstMs: 60_000, sinceLastMs: 60_000 })],
+  });
+  const network = {
+    ...responding({ status: 200 }),
+    loses: (probe: Sent) => probe.port === 81 && loses(probe),
   };
-  await assert.rejects(diagnoseUnder("runsc"), /a runs under gVisor, where weft does not .* `docker logs a`/);
-  await assert.rejects(diagnoseUnder("io.containerd.kata.v2"), /a runs under Kata/);
-  assert.equal((await diagnoseUnder("runc")).Reachable, true);
+  assert.match(
+    (await diagnoseIn(report, {}, { state: web, ...network })).summary,
+    /^ok .* failed to connect/,
+  );
+  assert.match((await diagnoseIn(report, {}, network)).summary, /^underlay /);
+});
+
+test("reports the listed problems of the application, and no others", async () => {
+  const withProblem = async (subject: string, node: string) => {
+    const entry = findingOf("container/crash-loop", subject, {}, ["problem", "keeps restarting"]);
+    const problems = [{ ...entry, Since: "", Nodes: [node], Services: [] }];
+    return (await diagnoseIn(() => ({}), {}, { problems })).summary;
+  };
+  assert.match(await withProblem("a", "node1"), /^app-failing .* Container a: keeps restarting/);
+  assert.match(await withProblem("a", "node2"), /^ok /);
+  assert.match(await withProblem("b", "node1"), /^ok /);
+});
+
+test("fails a working target only for a recurring error about it", async () => {
+  const withError = async (text: string) => {
+    const errors = [{ text, kind: "message", agesMs: [1000, 6000, 11_000] }];
+    return (await diagnoseIn(() => ({}), target, { state: { errors } })).summary;
+  };
+  assert.match(await withError("Error: b:7777 said no"), /^app-failing .* keeps logging an error/);
+  assert.match(await withError("Error: c:5432 refused"), /^ok .* doesn't name this server/);
+});
+
+test("quotes a server that sends an error and hangs up, but accepts one that only greets", async () => {
+  const after = async (parting: string) =>
+    (await diagnoseIn(() => ({}), target, { replies: () => ({ parting }) })).summary;
+  assert.match(
+    await after("-DENIED protected mode"),
+    /^not-accepting .* after sending "-DENIED protected mode"/,
+  );
+  assert.match(await after("Sat Jan 9"), /^ok /);
 });
 
 test("probes a destination that a node reports only from that node", async () => {
@@ -146,27 +236,6 @@ test("says what a backend's own response means for its proxy", () => {
   assert.match(notHttp.Found, /normal for FastCGI/);
   assert.equal(notHttp.Advice, "");
   assert.match(hint({ status: 500 }).Found, /itself responds with HTTP 500/);
-});
-
-test("quotes a log's last message and its last error", () => {
-  const excerpt = (...texts: string[]) => {
-    const { lastLogLine, lastError } = excerptOf(
-      texts.map((Text) => ({ Time: "1970-01-01T00:00:01Z", Text })),
-      3000,
-    );
-    return [lastLogLine, lastError?.text, lastError?.sinceMs];
-  };
-  assert.deepEqual(excerpt("TypeError: x", "    at main", "}", "", "Node.js v20.1.0"), [
-    "TypeError: x",
-    "TypeError: x",
-    2000,
-  ]);
-  assert.deepEqual(excerpt("\x1b[31mFATAL: no entry\x1b[0m", "GET / 200"), [
-    "GET / 200",
-    "FATAL: no entry",
-    2000,
-  ]);
-  assert.deepEqual(excerpt('{"error":null}', "0 errors"), ["0 errors", undefined, undefined]);
 });
 
 test("never repeats a slow request, which could tie up the server's workers", async () => {
