@@ -72,6 +72,7 @@ function vaguenessOf(diagnosis: Diagnosis): number {
   const [cause, { findings }] = [causeOf(diagnosis), diagnosis];
   if (cause === "not-seen" || findings.some(({ Reason }) => Reason === "trace/app-failing/unattributed"))
     return 3;
+  if (findings.some(({ Reason }) => Reason === "container/crash-loop")) return -1; // its ports close with each restart
   if (findings.every(({ Reason }) => Reason === "trace/app-failing/recurring-error")) return 2;
   return cause === "http" || findings.some(({ Code }) => Code !== "trace") ? 1 : 0;
 }

@@ -1,7 +1,7 @@
 // `weft trace APP` examines an application from every side that weft can see: its replicas' state, what they serve,
 // what they fail to reach, what they log, and who fails to reach them. Each side yields its own diagnosis.
 
-import { defineFindings, type TraceRequest } from "../../../api/index.ts";
+import { defineFindings, type Problem, type TraceRequest } from "../../../api/index.ts";
 import { isWeftError } from "../../../core/index.ts";
 import { nodesWithTasks } from "../../../services/index.ts";
 import { causeOf, type Diagnosis } from "../diagnosis.ts";
@@ -9,7 +9,7 @@ import type { TraceDeps } from "../node/trace-deps.ts";
 import type { TraceSource } from "../probing/find.ts";
 import { type App, describeApp, isAboutReplica } from "./app.ts";
 import { checkInbound, checkOutbound, watchAttempts } from "./connections.ts";
-import { describe, explainOwnProblem } from "./dead-end.ts";
+import { describe, describeCrash, explainOwnProblem } from "./dead-end.ts";
 import { recurringFindings, type Subject } from "./dead-end-findings.ts";
 import { checkReplica, workingPorts } from "./replicas.ts";
 import { checkWayIn } from "./way-in.ts";
@@ -57,7 +57,7 @@ export async function traceApplication(
     guarded(checkWayIn(deps, app, ports, request)),
   ]);
 
-  const subjects = await describeAgain(deps, app);
+  const subjects = await describeAgain(deps, app, problems);
   const explain = (isRunning: boolean) =>
     Promise.all(
       subjects
@@ -67,6 +67,7 @@ export async function traceApplication(
   const isProbed = [...outbound, ...inbound].some(causeOf);
   const listed = problems
     .filter((one) => one.Services.includes(app.service ?? name) || isAboutReplica(app, one))
+    .filter(({ Reason }) => Reason !== "service/crash-loop") // among the subjects
     .filter(({ Reason }) => !isProbed || Reason !== "container/connections-failing");
   return [
     { findings: [finding("trace/quiet", name, { app: name, replicas: app.replicas.length })] },
@@ -85,9 +86,15 @@ export async function traceApplication(
 }
 
 /** Describes the service, if the trace is about all of it, and each replica as the probes have left it. */
-async function describeAgain(deps: TraceDeps, { name, service, replicas }: App): Promise<readonly Subject[]> {
+async function describeAgain(
+  deps: TraceDeps,
+  { name, service, replicas }: App,
+  problems: readonly Problem[],
+): Promise<readonly Subject[]> {
+  const isWhole = name === service || replicas.length === 0;
   const subjects = await Promise.all([
-    name === service || replicas.length === 0 ? describe(deps, name.replace(/@.*/, "")) : undefined,
+    (await describeCrash(deps, problems, service ?? name)) ??
+      (isWhole ? describe(deps, name.replace(/@.*/, "")) : undefined),
     ...replicas.map(({ source, state }) => describe(deps, state.container, [source.node])),
   ]);
   return subjects.filter((one) => one !== undefined);

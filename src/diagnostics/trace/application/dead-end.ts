@@ -1,7 +1,7 @@
 // A packet trace ends where the packet did. This step adds what weft knows about that place: whether the
 // destination is running, what it last said, and who else might be the intended server.
 
-import type { Finding, TraceCause } from "../../../api/index.ts";
+import type { Finding, Problem, TraceCause } from "../../../api/index.ts";
 import { type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { Services } from "../../../services/index.ts";
 import { causeOf, type Diagnosis } from "../diagnosis.ts";
@@ -91,9 +91,12 @@ async function describeServer(
 ) {
   const { receiver } = evidence ? destinationsOf(evidence) : {};
   // A task that has just been restarted isn't listening yet, but its predecessor's crash says why.
-  const owner = cause === "no-listener" ? serviceOf(deps, receiver?.container) : undefined;
-  const crashed = owner === undefined ? undefined : await describe(deps, owner);
-  if (crashed?.state?.status === "exited") return crashed;
+  const owner =
+    cause === "no-listener" || cause === "no-task"
+      ? (serviceOf(deps, receiver?.container) ?? service)
+      : undefined;
+  const crash = owner === undefined ? undefined : await describeCrash(deps, await deps.problems(), owner);
+  if (crash !== undefined) return crash;
   if (receiver?.container) return describe(deps, receiver.container, [receiver.node.id]);
   return service !== undefined && cause === "no-task" ? describe(deps, service) : undefined;
 }
@@ -137,6 +140,18 @@ export async function describe(
       ? `service ${name} is scaled to 0 replicas`
       : (status.problems[0] ?? progress);
   return { service: { name, problem }, state: status.desired === 0 ? undefined : state };
+}
+
+/** Describes a service by the task that crashed last, if `problems` say that it keeps crashing. */
+export async function describeCrash(
+  deps: TraceDeps,
+  problems: readonly Problem[],
+  name: string,
+): Promise<Subject | undefined> {
+  const loop = problems.find(({ Reason, Subject }) => Reason === "service/crash-loop" && Subject === name);
+  if (loop === undefined) return undefined;
+  const { state } = (await describe(deps, String(loop.Args.task))) ?? {};
+  return { service: { name, problem: `service ${name} ${loop.Found}` }, state };
 }
 
 /** Describes those of `sources` that are running containers. */

@@ -13,7 +13,7 @@ import type { TraceResult } from "../trace.ts";
 import { knownSpecs } from "./app.ts";
 import { traceApplication } from "./application.ts";
 import { anyTimeMs, mentionsOf, type Observed, observe, type Peer, probeAttempts } from "./attempts.ts";
-import { describe, describeReplicas, explainOwnProblem } from "./dead-end.ts";
+import { describe, describeCrash, describeReplicas, explainOwnProblem } from "./dead-end.ts";
 import { recurringFindings } from "./dead-end-findings.ts";
 import { traceAndFollow } from "./follow-request.ts";
 import { routesOf } from "./http-target.ts";
@@ -58,12 +58,14 @@ async function investigate(deps: TraceDeps, request: TraceRequest): Promise<read
     // A container that can't connect often exits, perhaps in the middle of the trace.
     if (!isWeftError(error, "CONTAINER_NOT_FOUND") && !isWeftError(error, "NODE_UNREACHABLE")) throw error;
     const name = From.replace(/@.*/, "");
-    const [subject, problems] = await Promise.all([describe(deps, name), deps.problems()]);
+    const problems = await deps.problems();
+    const subject = (await describeCrash(deps, problems, name)) ?? (await describe(deps, name));
+    const listed = problems.filter(
+      ({ Services, Reason }) => Services.includes(name) && Reason !== "service/crash-loop",
+    );
     const diagnoses = [
       await explainOwnProblem(deps, subject?.state?.status === "running" ? undefined : subject),
-      ...problems
-        .filter(({ Services }) => Services.includes(name))
-        .map((problem) => ({ findings: [problem] })),
+      ...listed.map((problem) => ({ findings: [problem] })),
     ];
     if (!diagnoses.some(causeOf)) throw error;
     return diagnoses;

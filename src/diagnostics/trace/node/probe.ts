@@ -158,8 +158,10 @@ async function closeConnection(
   const until = (timeoutMs: number, condition: () => boolean) =>
     waitUntil(clock, { timeoutMs, intervalMs }, condition);
   const path = pathOf(fd, probe);
-  const isClosed = () =>
-    sys.recvNow(fd, Buffer.alloc(1), "probe", sys.MSG_PEEK) === 0 || !tcpInfoOf(fd).isEstablished;
+  const isClosed = () => {
+    const { isEstablished } = tcpInfoOf(fd); // read first, so that a reset before the peek makes it throw
+    return sys.recvNow(fd, Buffer.alloc(1), "probe", sys.MSG_PEEK) === 0 || !isEstablished;
+  };
   if (await until(path.rttMs + (kind === "hold" ? closeMs.hold : closeMs.usual), isClosed)) {
     const parting = partingOf(fd);
     return { result: parting === undefined ? "closed" : "replied", parting, ...path };
@@ -171,8 +173,8 @@ async function closeConnection(
 
 /** A reset that follows a greeting is just an abrupt way to close. */
 function afterReset(fd: number, probe: Probe): ProbeOutcome {
-  const parting = partingOf(fd);
-  return { result: parting === undefined ? "reset" : "closed", parting, ...pathOf(fd, probe) };
+  const result = tcpInfoOf(fd).receivedBytes > 0 ? "closed" : "reset";
+  return { result, parting: partingOf(fd), ...pathOf(fd, probe) };
 }
 
 /** Returns the printable part of what a server sent on a connection that it has closed, if it sent anything. */

@@ -178,6 +178,25 @@ test("reports the listed problems of the application, and no others", async () =
   assert.match(await withProblem("b", "node1"), /^ok /);
 });
 
+test("reports a crash loop rather than the port that a restart has closed", async () => {
+  const state = { ports: [{ port: 8000 }] };
+  for (const [reason, Args, Services] of [
+    ["service/crash-loop", { task: "a.1" }, ["a"]],
+    ["container/crash-loop", {}, []],
+  ] as const) {
+    const problems = [
+      {
+        ...findingOf(reason, "a", Args, ["problem", "keeps restarting"]),
+        Since: "",
+        Nodes: ["node1"],
+        Services: [...Services],
+      },
+    ];
+    const { summary } = await diagnoseIn(() => ({}), {}, { state, problems });
+    assert.match(summary, /^\S+ \S+ (Service|Container) a:? keeps restarting/);
+  }
+});
+
 test("fails a working target only for a recurring error about it", async () => {
   const withError = async (text: string) => {
     const errors = [{ text, kind: "message", agesMs: [1000, 6000, 11_000] }];
