@@ -24,6 +24,8 @@ export interface Item {
   readonly engine?: string | undefined;
   /** Set for a container that should be running but is not. */
   readonly isWaiting?: boolean | undefined;
+  /** Set for a container whose node has stopped responding. Its other fields are the last known ones. */
+  readonly isUnreachable?: boolean | undefined;
   /** Item IDs of the attached networks. */
   readonly networks: readonly string[];
   readonly addresses: readonly string[];

@@ -7,6 +7,7 @@ import { weftProgram } from "../weft-program.ts";
 /** A running `weft ui` process that has printed its URL. */
 export interface RunningUi {
   readonly url: string;
+  readonly signal: (signal: NodeJS.Signals) => void;
   /** Returns the stderr output so far. */
   readonly errors: () => string;
   /** Sends SIGINT and asserts that the process exits cleanly. */
@@ -25,7 +26,8 @@ export async function startUi(args: readonly string[], env: NodeJS.ProcessEnv): 
     child.kill("SIGINT");
     assert.deepEqual(await closed, [0, null], errors);
   };
-  for await (const url of createInterface(child.stdout)) return { url, errors: () => errors, stop };
+  for await (const url of createInterface(child.stdout))
+    return { url, signal: (signal) => void child.kill(signal), errors: () => errors, stop };
   await closed;
   assert.fail(errors);
 }

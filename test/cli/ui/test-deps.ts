@@ -18,6 +18,11 @@ class SelectiveClock implements Clock {
     return unlessAborted(signal, new Promise((resolve) => this.#sleepers.set(resolve, ms)));
   }
 
+  /** Moves the time forward without ending any sleep, as if the process had been suspended. */
+  skip(ms: number): void {
+    this.#time += ms;
+  }
+
   /** Whether a sleep of exactly `ms` is pending. */
   hasSleep(ms: number): boolean {
     return [...this.#sleepers.values()].includes(ms);

@@ -1,8 +1,9 @@
+import { groupBy } from "../../../core/index.ts";
 import { type Item, itemId, type Snapshot } from "../snapshot.ts";
 
 /** The user's search and scope filter. */
 export interface Filter {
-  /** Search terms, all of which must appear in an item's name, addresses, labels or details. */
+  /** Search terms, all of which must appear in an item's name, node, addresses, ports, labels or details. */
   readonly search: string;
   /** Empty, `problems`, `denied`, `engine:NAME`, or a network or node ID. */
   readonly scope: string;
@@ -19,6 +20,7 @@ export function matchesOf(
     scope,
     ...(scope === "problems" ? problems.flatMap(({ about }) => about) : []),
     ...(scope === "problems" ? traffic.flatMap(({ from, to, attempt }) => (attempt ? [from, to] : [])) : []),
+    ...(scope === "problems" ? items.flatMap(({ id, isUnreachable }) => (isUnreachable ? id : [])) : []),
     ...(scope === "denied"
       ? traffic.flatMap(({ from, to, verdict }) =>
           verdict === "denied" || verdict === "audited" ? [from, to] : [],
@@ -27,16 +29,20 @@ export function matchesOf(
   ]);
   const isInScope = ({ id, node = "", engine, networks }: Item) =>
     named.has(id) || ["", itemId("node", node), `engine:${engine}`, ...networks].includes(scope);
-  const hasWords = ({ name, traceTo, state, engine, addresses, networks, details, labels }: Item) => {
-    const ofNetworks = networks.map((id) => id.replace(/^network:|@.*/g, ""));
+  const inbound = groupBy(traffic, ({ to }) => to);
+  const hasWords = (item: Item) => {
+    const { id, name, node, traceTo, state, engine, addresses, networks, details, labels } = item;
+    const ofNetworks = networks.map((network) => network.replace(/^network:|@.*/g, ""));
     const text = [
       name,
+      node,
       traceTo,
       state,
       engine,
       labels,
       ...addresses,
       ...ofNetworks,
+      ...(inbound.get(id) ?? []).map(({ port }) => port),
       ...details.map(([, detail]) => detail),
     ]
       .join("\n")

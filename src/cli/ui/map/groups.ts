@@ -36,7 +36,12 @@ function groupFor(
   if (item.kind === "external")
     return item.id === outsideClients ? special("clients", "inbound") : special("servers", "outbound");
   if (by === "node") {
-    if (item.node === undefined) return special("node", "unknown node");
+    // A worker sees its peers, but not where they run. Those have no state.
+    const isUnscheduled = item.isWaiting || (item.kind === "service" && item.state !== "");
+    if (item.node === undefined)
+      return isUnscheduled
+        ? { ...special("node", "not scheduled"), id: "unscheduled" }
+        : special("node", "unknown node");
     const id = itemId("node", item.node);
     return { id, kind: "node", title: item.node, items: [id] };
   }

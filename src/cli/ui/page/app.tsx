@@ -2,11 +2,11 @@ import { useEffect, useState } from "preact/hooks";
 import { matchesOf } from "../map/filter.ts";
 import type { Snapshot } from "../snapshot.ts";
 import { Details } from "./details.tsx";
-import { focusMap, useShortcuts } from "./keyboard.ts";
+import { focusMap, keepFocus, useShortcuts } from "./keyboard.ts";
 import { NetworkMap } from "./map.tsx";
-import { Overview } from "./problems.tsx";
+import { Overview, WithCode } from "./problems.tsx";
 import { useSnapshot } from "./requests.ts";
-import { defaultSettings, type Settings, withUnfolded } from "./settings.ts";
+import { initialSettings, type Settings, withUnfolded } from "./settings.ts";
 import { Tables } from "./tables.tsx";
 import { Toolbar } from "./toolbar.tsx";
 import { TracePanel } from "./trace-panel.tsx";
@@ -16,7 +16,7 @@ import { useTracer } from "./tracer.ts";
 export function App() {
   const snapshot = useSnapshot();
   const tracer = useTracer(snapshot);
-  const [settings, setSettings] = useState(defaultSettings);
+  const [settings, setSettings] = useState(initialSettings);
   // On a laptop screen, the map needs the space.
   const [table, setTable] = useState(window.innerHeight < 800 ? undefined : "Flows");
   const change = (fields: Partial<Settings>) => setSettings((before) => ({ ...before, ...fields }));
@@ -83,7 +83,9 @@ export function App() {
           onChoose={choose}
           onUnfold={toggleFold}
         />
-        <aside aria-label="Details">{panel()}</aside>
+        <aside aria-label="Details" onClickCapture={keepFocus}>
+          {panel()}
+        </aside>
         <Tables
           snapshot={snapshot}
           matches={matches}
@@ -101,7 +103,7 @@ export function App() {
 function Outage({ snapshot: { outage, host } }: { readonly snapshot: Snapshot }) {
   return outage === "" ? null : (
     <p class="outage" role="alert">
-      <strong>Not live:</strong> {outage}. {host !== "" && "Showing the last known state."}
+      <strong>Not live:</strong> <WithCode text={outage} />. {host !== "" && "Showing the last known state."}
     </p>
   );
 }

@@ -55,7 +55,8 @@ export function CardButton({
     failures,
     problems: [worst],
   } = card;
-  const level = isFailing(card) ? "problem" : worst && "warning";
+  const hasWarning = worst !== undefined || item?.isUnreachable === true;
+  const level = isFailing(card) ? "problem" : hasWarning ? "warning" : undefined;
   const note = noteOf(card);
   return (
     <button

@@ -49,6 +49,11 @@ export function focusByArrow(event: KeyboardEvent): void {
   nearest?.button.focus();
 }
 
+/** Click handler that returns the focus to the map if a key press removed the focused button. */
+export function keepFocus({ detail: mouseClicks }: MouseEvent): void {
+  if (mouseClicks === 0) requestAnimationFrame(() => document.activeElement === document.body && focusMap());
+}
+
 /** Focuses the most recently focused card, or else the first search match. */
 export function focusMap(): void {
   const card = (selector: string) => document.querySelector<HTMLElement>(`.card:not(.peer)${selector}`);

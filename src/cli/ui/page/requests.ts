@@ -5,25 +5,45 @@ import { emptySnapshot, type Snapshot } from "../snapshot.ts";
 
 /** Live updates put load on the nodes, so they pause after the tab has been hidden for this long. */
 const hiddenMs = 300_000;
+/** The server sends an update every second, so this much silence means that it is suspended or stuck. */
+const maxSilenceMs = 10_000;
+/** The browser reconnects after a network error, but not after a rejection. */
+const retryMs = 3000;
 
-const unreachable = "weft ui is not responding. If it has exited, restart it and open the new URL";
+const unreachable =
+  "weft ui is not responding. If it is suspended, resume it. If it has exited, restart it and open the new URL";
 const rejected =
   "weft ui rejected the connection. It allows up to four open tabs, and its URL changes on every restart";
 
 /** Subscribes to the live map data, re-rendering on each update. */
 export function useSnapshot(): Snapshot {
   const [snapshot, setSnapshot] = useState(emptySnapshot);
+  // Why this page gets no updates. The snapshot's own outage is between `weft ui` and the daemon.
+  const [outage, setOutage] = useState("");
+  const [attempt, setAttempt] = useState(0);
   const isWatched = useIsWatched();
   useEffect(() => {
-    const change = (fields: Partial<Snapshot>) => setSnapshot((before) => ({ ...before, ...fields }));
-    if (!isWatched) return change({ outage: "reconnecting after the tab was inactive" });
-    const source = new EventSource("snapshot"); // reconnects automatically
-    source.onmessage = ({ data }) => change(JSON.parse(data));
-    source.onerror = () =>
-      change({ outage: source.readyState === EventSource.CLOSED ? rejected : unreachable });
-    return () => source.close();
-  }, [isWatched]);
-  return snapshot;
+    if (!isWatched) return setOutage("reconnecting after the tab was inactive");
+    const source = new EventSource("snapshot");
+    let timer = window.setTimeout(() => setOutage(unreachable), maxSilenceMs);
+    source.onmessage = ({ data }) => {
+      setSnapshot((before) => ({ ...before, ...JSON.parse(data) }));
+      setOutage("");
+      clearTimeout(timer);
+      timer = window.setTimeout(() => setOutage(unreachable), maxSilenceMs);
+    };
+    source.onerror = () => {
+      const isRejected = source.readyState === EventSource.CLOSED;
+      setOutage(isRejected ? rejected : unreachable);
+      clearTimeout(timer);
+      if (isRejected) timer = window.setTimeout(() => setAttempt(attempt + 1), retryMs);
+    };
+    return () => {
+      clearTimeout(timer);
+      source.close();
+    };
+  }, [isWatched, attempt]);
+  return outage === "" ? snapshot : { ...snapshot, outage };
 }
 
 function useIsWatched(): boolean {

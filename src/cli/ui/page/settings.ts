@@ -1,5 +1,6 @@
 import type { Filter } from "../map/filter.ts";
 import type { View } from "../map/graph.ts";
+import { groupings } from "../map/groups.ts";
 
 /** The user's view settings and selection. */
 export interface Settings extends Filter {
@@ -12,10 +13,11 @@ export interface Settings extends Filter {
   readonly arrangement: number;
 }
 
-export const defaultSettings: Settings = {
+/** The grouping is in the URL's fragment, so that it survives a reload. */
+export const initialSettings: Settings = {
   search: "",
   scope: "",
-  groupBy: "network",
+  groupBy: groupings.find((one) => location.hash === `#${one}`) ?? "network",
   unfolded: new Set(),
   selected: [],
   arrangement: 0,

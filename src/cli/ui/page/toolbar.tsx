@@ -35,7 +35,10 @@ export function Toolbar({ snapshot, settings, isTracing, onChange, onTrace }: To
             key={groupBy}
             type="button"
             aria-pressed={settings.groupBy === groupBy}
-            onClick={() => onChange({ groupBy })}
+            onClick={() => {
+              history.replaceState(null, "", `#${groupBy}`);
+              onChange({ groupBy });
+            }}
           >
             By {groupBy}
           </button>

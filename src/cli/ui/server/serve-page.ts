@@ -126,7 +126,10 @@ function snapshotStreams(deps: UiDeps): Handler<{ Bindings: HttpBindings }> {
 /** Delay the first update: the initial layout depends on flows, which nodes take a second to report. */
 const firstMessageMs = 1500;
 
-/** Sends a full snapshot, then only the changed fields, until `signal` fires. */
+/**
+ * Sends a full snapshot, then only the changed fields, until `signal` fires. An update goes out every second even if it
+ * is empty, so that the page can tell a quiet cluster from a stopped process.
+ */
 async function sendSnapshot(
   deps: UiDeps,
   signal: AbortSignal,
@@ -142,7 +145,7 @@ async function sendSnapshot(
       const changed = fields.filter((field) => !sent.has(field));
       sent.clear();
       for (const field of fields) sent.add(field);
-      if (changed.length > 0) await send(`{${changed.join()}}`);
+      await send(`{${changed.join()}}`);
     }
   } catch (error) {
     if (!signal.aborted) throw error;

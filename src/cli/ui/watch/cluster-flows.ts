@@ -43,6 +43,11 @@ export class ClusterFlows {
     for (const node of this.#nodes.values()) prune(node);
   }
 
+  /** Forgets the bytes counted so far, but keeps the flows. */
+  resetRates(): void {
+    for (const { table } of this.#nodes.values()) table.resetRates();
+  }
+
   list(): readonly CountedFlow[] {
     return [...this.#nodes.values()].flatMap(({ table }) => table.list());
   }

@@ -25,7 +25,8 @@ const maxFlows = { all: 20_000, perClient: 1000 } as const;
 /** Aggregates one node's flows. Tables are per node, so a malicious node can only fill its own. */
 export class FlowTable {
   readonly #clock: Pick<Clock, "monotonic">;
-  readonly #startedAt: number;
+  /** When the rate samples began, in monotonic ms. */
+  #startedAt: number;
   /** Keyed by client, then by server, port and verdict. */
   readonly #clients = new Map<string, Map<string, Entry>>();
   #size = 0;
@@ -66,6 +67,7 @@ export class FlowTable {
 
   /** Clears the rate samples but keeps the flows. */
   resetRates(): void {
+    this.#startedAt = this.#clock.monotonic();
     for (const entries of this.#clients.values())
       for (const [key, entry] of entries) entries.set(key, { ...entry, samples: [] });
   }

@@ -163,6 +163,7 @@ function containerItem({ container, node, task, isStale }: PlacedContainer, netw
     ...plainItem("container", Name, node),
     ...(service !== undefined && { name: shortTaskName(Name), service: itemId("service", service) }),
     state: isStale ? "node unreachable" : state,
+    isUnreachable: isStale,
     engine: Engine ?? "weft",
     isWaiting: state !== "running" && state !== "created",
     networks: networksOf(container).map((name) => networkIdOf(name, node)),

@@ -11,6 +11,8 @@ import { trafficOf } from "./traffic.ts";
 const pollMs = { idle: 5000, min: 200, failed: 1000, timeout: 15_000 } as const;
 /** Snapshots are also taken periodically, because flow rates change without any event. */
 const snapshotEveryMs = 1000;
+/** If the wait for the next snapshot takes this long, the process or the machine was suspended. */
+const suspendedMs = 3000;
 
 /** Job failures are shown on the map, so they aren't logged. */
 const log = { info: () => {}, warn: () => {} };
@@ -22,6 +24,8 @@ export class SnapshotWatch {
   readonly #pollJob: Job;
   readonly #changes = new Events<void>();
   #reports: NodeReports | undefined;
+  /** The {@link sessionOf} the open streams, or undefined if they must be reopened. */
+  #session: string | undefined;
 
   /** Watches until `signal` fires. */
   constructor(deps: UiDeps, signal: AbortSignal) {
@@ -74,6 +78,7 @@ export class SnapshotWatch {
 
   /** Resolves when the snapshot may have changed. Rejects if the watch is stopped. */
   async untilChanged(): Promise<void> {
+    const start = this.#deps.clock.now();
     let unsubscribe = () => {};
     const changed = new Promise<void>((resolve) => {
       unsubscribe = this.#changes.subscribe(resolve);
@@ -81,6 +86,15 @@ export class SnapshotWatch {
     await unlessAborted(this.#jobs.signal, within(this.#deps.clock, snapshotEveryMs, changed)).finally(
       unsubscribe,
     );
+    if (this.#deps.clock.now() - start > suspendedMs) this.#dropBacklog();
+  }
+
+  /** Reopens the streams. Their backlog would arrive all at once, and count as a burst of traffic. */
+  #dropBacklog(): void {
+    this.#reports?.close();
+    this.#reports?.latest.flows.resetRates();
+    this.#session = undefined;
+    this.#pollJob.wake();
   }
 
   async #read(): Promise<void> {
@@ -88,11 +102,12 @@ export class SnapshotWatch {
     const records = await callDaemon(this.#deps, { timeoutMs: pollMs.timeout, signal }, readRecords);
     signal.throwIfAborted();
     const before = this.#reports;
-    if (before !== undefined && sessionOf(before.records) === sessionOf(records)) {
+    if (before !== undefined && this.#session === sessionOf(records)) {
       before.records = records;
       return;
     }
     before?.close();
+    this.#session = sessionOf(records);
     this.#reports = new NodeReports(this.#deps, this.#jobs, {
       records,
       earlier: before?.latest,

@@ -21,6 +21,8 @@ for (const [search, scope, names] of [
   ["docker front", "", "app.1"],
   ["failed", "", "cache.1"],
   ["network", "", ""],
+  ["6379", "", "cache.1"],
+  ["node2", "", "app.1 node2 report.1"],
   ["", "engine:podman", "db.1"],
   ["", "node:node2", "app.1 node2 report.1"],
   ["rep", "node:node2", "report.1"],

@@ -52,13 +52,13 @@ test("the network view combines all tasks of a service into one card", () => {
 test("the node view flags a service only on the node where its task is failing", () => {
   const graph = draw(
     { groupBy: "node" },
-    { ...snapshot, items: [...snapshot.items, plainItem("service", "idle")] },
+    { ...snapshot, items: [...snapshot.items, { ...plainItem("service", "idle"), state: "0/0 tasks" }] },
   );
   assert.deepEqual(groupsOf(graph), {
     node1: "node1 shop_app shop_cache! shop_proxy shop_report",
     node2: "node2 shop_cache shop_db shop_proxy",
     node3: "node3! shop_app shop_db shop_report",
-    "unknown node": "idle",
+    "not scheduled": "idle",
   });
   assert.deepEqual(
     graph.cards.filter(({ title }) => title === "shop_cache").map(({ subtitle }) => subtitle),

@@ -16,7 +16,7 @@ import {
 import { withServer } from "../../../api/http-fixture.ts";
 import { until } from "../../../e2e/until.ts";
 import { repositoryDir } from "../../../support/fixture-file.ts";
-import { startUi } from "../running-ui.ts";
+import { type RunningUi, startUi } from "../running-ui.ts";
 import {
   daemonOf,
   failingFlow,
@@ -29,7 +29,7 @@ import { type MapPage, withMap } from "./map-page.ts";
 
 function withMapOf(
   daemon: Partial<AllOperations>,
-  work: (map: MapPage) => Promise<void>,
+  work: (map: MapPage, ui: RunningUi) => Promise<void>,
   viewport = { width: 1440, height: 900 },
 ): Promise<void> {
   return withServer(fakeService(daemon).service, async ({ socketPath }) => {
@@ -38,7 +38,7 @@ function withMapOf(
       ui.url,
       async (map) => {
         await map.panel.getByText("still loading").first().waitFor({ state: "detached" });
-        await work(map);
+        await work(map, ui);
       },
       { viewport },
     ).finally(ui.stop);
@@ -325,3 +325,50 @@ test("disconnects a tab that has been hidden for five minutes, and reconnects wh
     await until("a new stream is opened", () => streams.length === 2);
   });
 });
+
+test("says that it isn't live while weft ui is suspended", () =>
+  withMapOf(daemonOf(sampleCluster), async ({ page }, ui) => {
+    ui.signal("SIGSTOP");
+    await page
+      .getByRole("alert")
+      .getByText("If it is suspended")
+      .waitFor()
+      .finally(() => ui.signal("SIGCONT"));
+    await page.getByRole("alert").waitFor({ state: "detached" });
+  }));
+
+test("formats the commands in an outage message", () => {
+  let isDown = false;
+  const policies = () => (isDown ? assert.fail("run `weft up`") : []);
+  return withMapOf({ ...daemonOf(sampleCluster), policies }, async ({ page }) => {
+    isDown = true;
+    await page.getByRole("alert").locator("code", { hasText: "weft up" }).waitFor();
+  });
+});
+
+test("a fifth tab connects once another one is closed", () =>
+  withMapOf(loneHost, async ({ page }) => {
+    const open = async (until: string) => {
+      const tab = await page.context().newPage();
+      await tab.goto(page.url());
+      await tab.getByText(until).waitFor();
+      return tab;
+    };
+    const [second] = [await open("View from"), await open("View from"), await open("View from")];
+    const fifth = await open("up to four open tabs");
+    await second.close();
+    await fifth.getByText("View from").waitFor();
+    assert.equal(await fifth.getByRole("alert").count(), 0);
+  }));
+
+test("keeps the grouping after a reload, and the focus after a panel is closed with the keyboard", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    await map.button("By node").click();
+    await map.page.reload();
+    await map.page.locator(".frame.of-node").first().waitFor();
+    for (const key of ["Enter", "t"]) {
+      await map.card("shop_db").press(key);
+      await map.button("Close").press("Enter");
+      await map.card("shop_db", ":focus").waitFor();
+    }
+  }));

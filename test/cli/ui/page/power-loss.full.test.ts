@@ -63,7 +63,7 @@ clusterTests({ cleanUp: false })(
       for (const { name } of [one, two]) await lab.ok("cut", name, three.name);
       await lab.ok("reboot", three.name);
       await map.line("allowed", "worker", "db").waitFor(detached);
-      await map.card("worker").getByText("node unreachable").waitFor();
+      await map.card("worker", ".warning").getByText("node unreachable").waitFor();
 
       await lab.ok("heal");
       await map.card("node3").getByText("worker, ready").waitFor();

@@ -281,3 +281,26 @@ test("the map is complete for a read-only user, who may not probe the nodes", ()
     await watch.untilComplete();
     assert.deepEqual([watch.snapshot().gaps, watch.snapshot().pings], [[], []]);
   }));
+
+test("reopens the flow stream after a suspension, so that its backlog doesn't count as traffic", () => {
+  const streams: AbortSignal[] = [];
+  const flows: AllOperations["flows"] = ({ follow, signal }) => {
+    const isFirst = follow && streams.push(signal) === 1;
+    const reports: FlowReport[] = [
+      { Type: "complete", Node: sampleFlow.Node },
+      { ...sampleFlow, Bytes: isFirst ? 5000 : 0 },
+    ];
+    return openStream(reports, follow ? signal : AbortSignal.abort());
+  };
+  return withWatch({ flows }, async ({ watch, shows, clock }) => {
+    await shows("traffic", /"bytesPerSecond":[1-9]/);
+    const changed = watch.untilChanged();
+    clock.skip(4000);
+    await clock.until("the stream is reopened", () => streams.length === 2 && streams[0].aborted);
+    await changed;
+    assert.deepEqual(
+      watch.snapshot().traffic.map(({ bytesPerSecond }) => bytesPerSecond),
+      [0],
+    );
+  });
+});
