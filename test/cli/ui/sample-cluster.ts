@@ -67,8 +67,9 @@ export function sampleCluster({
   stacks: stackCount = 1,
   replicas = 1,
   designs = [defaultDesign],
+  names = stackNames,
 } = {}): SampleCluster {
-  const stacks = stackNames.slice(0, stackCount);
+  const stacks = names.slice(0, stackCount);
   const designOf = (stack: string) => designs[stacks.indexOf(stack)] ?? defaultDesign;
   const nodes = Array.from({ length: nodeCount }, (_, at) => ({
     ...sampleNode,
@@ -207,6 +208,44 @@ export function shopAndBlog(): SampleCluster {
       failingFlow(cluster, "blog_cron", { To: vip("blog_mysql", "10.0.2.3"), Port: 3307 }),
     ],
   };
+}
+
+/** Returns the first `count` of 25 services with long names in four stacks, in the order that they are deployed. */
+export function fourStacks(count = 25): SampleCluster {
+  const portal = [
+    "frontend-nginx-reverse-proxy",
+    "api-gateway-authentication-service",
+    "api",
+    "postgres-primary",
+    "redis-session-cache",
+    "notification-email-dispatcher-worker",
+    "notification-sms-dispatcher-worker",
+  ];
+  const billing = [
+    ...portal.slice(0, 5).with(1, "invoice-pdf-rendering-service"),
+    "payment-reconciliation-worker",
+  ];
+  let left = count;
+  const designs = [Object.keys(defaultDesign.roles), billing, portal, portal].map((all, at): StackDesign => {
+    const roles = all.slice(0, Math.max(0, left));
+    left -= all.length;
+    const [proxy, gateway, api, db, cache, ...workers] = all;
+    const links = [
+      [proxy, gateway, 80],
+      [gateway, api, 8000],
+      [api, db, 5432],
+      [api, cache, 6379],
+      ...workers.map((one) => [one, cache, 6379]),
+    ];
+    return {
+      roles: Object.fromEntries(
+        roles.map((role) => [role, at === 0 ? defaultDesign.roles[role] : ["default"]]),
+      ),
+      connections: at === 0 ? defaultDesign.connections : links.map((link) => [...link, 900]),
+    };
+  });
+  const names = ["shop", "billing-and-invoicing", "customer-portal-staging", "customer-portal-production"];
+  return sampleCluster({ stacks: 4, names, designs });
 }
 
 /** Returns a copy of the cluster with one failing service and the last node disconnected. */

@@ -14,8 +14,11 @@ export interface Arrangement {
   readonly columns: number;
 }
 
-/** Names are illegible below `min`, so a map that is still too large scrolls instead. */
-export const zoomRange = { min: 0.4, max: 2 } as const;
+/**
+ * Names are illegible below `min`, so a map that is still too large scrolls instead. Below `detailed`, cards show only
+ * their name and state.
+ */
+export const zoomRange = { min: 0.4, detailed: 0.75, max: 2 } as const;
 
 /** How much larger on screen a layout must be to make up for each unit of average line cost. */
 const tangleWeight = 0.3;
@@ -26,6 +29,15 @@ const minGain = 1.03;
 export function zoomToFit({ layout, columns }: Arrangement, { width, height }: Size): number {
   const grid = new Grid(width, columns);
   return Math.min(1, width / grid.width, height / grid.height(layout));
+}
+
+/** Keeps the cards in place, unless the new ones would shrink the map below `detailed` and a new layout is larger. */
+export function rearrange(graph: Graph, before: Arrangement, size: Size): Arrangement {
+  const kept = { ...before, layout: layoutOf(graph, before.columns, before.layout) };
+  const zoom = Math.max(zoomRange.min, zoomToFit(kept, size));
+  if (zoom >= Math.min(zoomRange.detailed, zoomToFit(before, size))) return kept;
+  const fresh = arrangeToFit(graph, size);
+  return zoomToFit(fresh, size) > zoom ? fresh : kept;
 }
 
 /** Tries several grid widths and frame shapes, and returns the best mix of large cards and simple lines. */

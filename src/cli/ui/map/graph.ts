@@ -30,6 +30,8 @@ export interface Line {
   readonly bytesPerSecond: number;
   /** Set for a failing connection. Each failing port has its own line. */
   readonly failure?: Traffic | undefined;
+  /** Set if a policy denies the traffic, or would in audit mode: the first such flow. */
+  readonly denial?: Traffic | undefined;
 }
 
 /** Everything drawn on the map. Groups and cards are sorted by name. */
@@ -190,7 +192,8 @@ function linesOf({ items, traffic, problems }: Snapshot, cardOf: Graph["cardOf"]
       isLoss ? between(one, other, { kind: "lost", label: Found, bytesPerSecond: 0 }) : [],
     ),
     ...traffic.flatMap((row) => {
-      const line = { kind: row.verdict, label: row.port, bytesPerSecond: row.bytesPerSecond };
+      const denial = row.verdict === "denied" || row.verdict === "audited" ? row : undefined;
+      const line = { kind: row.verdict, label: row.port, bytesPerSecond: row.bytesPerSecond, denial };
       return row.attempt === undefined
         ? between(row.from, row.to, line)
         : between(row.from, dialedItem(row.to), { ...line, failure: row });

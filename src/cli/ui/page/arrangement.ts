@@ -1,10 +1,9 @@
 import { useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
 import { withPeers } from "../map/filter.ts";
-import { type Arrangement, arrangeToFit, type Size } from "../map/fit.ts";
+import { type Arrangement, arrangeToFit, rearrange, type Size } from "../map/fit.ts";
 import { foldCards } from "../map/fold.ts";
 import { type Card, type Graph, graphOf, itemsOn } from "../map/graph.ts";
 import { columnsIn } from "../map/grid.ts";
-import { layoutOf } from "../map/layout.ts";
 import type { Item, Snapshot } from "../snapshot.ts";
 import type { Settings } from "./settings.ts";
 
@@ -45,10 +44,7 @@ export function useArrangement({ snapshot, settings, matches, pinned, size }: La
   const fold = (cards: readonly Card[]) =>
     foldCards([...cards.filter(isMatch), ...cards.filter((card) => !isMatch(card))], mustStay);
   const graph = graphOf(snapshot, { groupBy, unfolded, only, fold });
-  const arranged =
-    before === undefined
-      ? arrangeToFit(graph, size)
-      : { ...before, layout: layoutOf(graph, before.columns, before.layout) };
+  const arranged = before === undefined ? arrangeToFit(graph, size) : rearrange(graph, before, size);
   if (graph.cards.length > 0) layouts.set(key, arranged);
   return { graph, ...arranged };
 }

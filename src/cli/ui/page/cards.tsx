@@ -27,6 +27,7 @@ export function traceMarkOf({ id }: Card, path: TracePath, result: Trace | undef
 
 interface CardProps {
   readonly card: Card;
+  readonly groupTitle: string | undefined;
   readonly box: Box;
   readonly isSelected: boolean;
   /** True if the card is shown for context and doesn't match the filter itself. */
@@ -39,6 +40,7 @@ interface CardProps {
 
 export function CardButton({
   card,
+  groupTitle = "",
   box,
   isSelected,
   isPeer,
@@ -58,20 +60,28 @@ export function CardButton({
   const hasWarning = worst !== undefined || item?.isUnreachable === true;
   const level = isFailing(card) ? "problem" : hasWarning ? "warning" : undefined;
   const note = noteOf(card);
+  // The stack's name is the least telling part of a service's, and the frame may already show it.
+  const stack = title.startsWith(`${item?.stack}_`) ? (item?.stack ?? "") : "";
+  const name = stack === "" ? title : title.slice(stack.length + 1);
+  const showsStack = stack !== "" && groupTitle !== stack && !groupTitle.startsWith(`${stack}_`);
   return (
     <button
       type="button"
       class={["card", level, isPeer && "peer", traceMark?.look].filter(Boolean).join(" ")}
       style={styleOf(box)}
       title={[title, subtitle, worst?.Found, ...failures.map(failureText)].filter(Boolean).join("\n")}
+      data-name={title}
       aria-pressed={isSelected}
       tabIndex={isTabStop ? 0 : -1}
       onFocus={onFocus}
       onClick={onClick}
     >
+      {showsStack && <small class="stack">{shortened(stack, limits.stack)}</small>}
       <span class="row">
         <Icon name={item?.kind ?? "more"} />
-        <strong class={title.length > limits.largeName ? "long" : ""}>{shortened(title, limits.name)}</strong>
+        <strong class={name.length > limits.largeName ? "long" : ""}>
+          {breakable(shortened(name, limits.name))}
+        </strong>
         {level !== undefined && <Icon name={level} />}
       </span>
       <span class="row">
@@ -98,11 +108,16 @@ function noteOf(card: Card): string {
 }
 
 /** Limits on label length and task dots. Long labels switch to a smaller font before being truncated. */
-const limits = { largeName: 24, name: 58, largeTitle: 34, title: 54, dots: 5, ports: 16 } as const;
+const limits = { largeName: 40, name: 58, stack: 26, largeTitle: 34, title: 54, dots: 5, ports: 16 } as const;
 
 /** Truncates in the middle, since long names often differ only in their suffix. */
 function shortened(name: string, length: number): string {
   return name.length <= length ? name : `${name.slice(0, length / 2)}…${name.slice(2 - length / 2)}`;
+}
+
+/** Lets a name wrap after an underscore or a dot, as it does after a hyphen. */
+function breakable(name: string) {
+  return name.split(/(?<=[_.])/).flatMap((word) => [word, <wbr key={word} />]);
 }
 
 /** Draws one dot per task. Tasks that aren't running are hollow and listed first. */
@@ -139,7 +154,7 @@ export function Frames({
           class={`frame of-${kind}`}
           style={styleOf(grid.frame(frame))}
         >
-          <h2 title={title} class={title.length > limits.largeTitle ? "long" : ""}>
+          <h2 title={title} class={title.length > limits.largeTitle * frame.columns ? "long" : ""}>
             {kind === "network" && items.length > 0 ? (
               <button type="button" tabIndex={-1} onClick={() => onChoose(...items)}>
                 {shortened(title, limits.title)}

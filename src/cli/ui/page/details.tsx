@@ -2,6 +2,7 @@ import { Fragment } from "preact";
 import { membersOf } from "../map/filter.ts";
 import { byName, failuresOf, problemsAbout } from "../map/graph.ts";
 import { type Item, itemId, type Snapshot } from "../snapshot.ts";
+import { Connections } from "./connections.tsx";
 import { Failure } from "./failure.tsx";
 import { Icon } from "./icon.tsx";
 import { FailingConnections, ItemLinks, ProblemList } from "./problems.tsx";
@@ -61,6 +62,7 @@ export function Details({
           </button>
         )}
       </p>
+      <Connections snapshot={snapshot} own={item.kind === "service" ? [item, ...members] : [item]} />
       <Properties item={item} snapshot={snapshot} onChoose={onChoose} />
       <Table
         header={["Container", "Node", "Engine", "State"]}

@@ -3,6 +3,7 @@ import { widthOf } from "../map/fold.ts";
 import { failureText, type Graph, type Line, lineId } from "../map/graph.ts";
 import { type LineRoute, type Point, pathOf } from "../map/routes.ts";
 import { isFailure } from "../snapshot.ts";
+import type { Choose } from "./settings.ts";
 import type { Tracer } from "./tracer.ts";
 
 interface LinesProps {
@@ -12,11 +13,12 @@ interface LinesProps {
   readonly selected: ReadonlySet<string>;
   readonly isTracing: boolean;
   readonly onRepeat: Tracer["repeat"];
+  readonly onChoose: Choose;
 }
 
 /** The map's connection lines. Hidden from screen readers, since the tables have the same data. */
 export function Lines(props: LinesProps) {
-  const { routes, graph, onRepeat } = props;
+  const { routes, graph, onRepeat, onChoose } = props;
   const titles = new Map(graph.cards.map(({ id, title }) => [id, title]));
   const problemsLast = routes.toSorted(
     (a, b) => Number(a.line.kind !== "allowed") - Number(b.line.kind !== "allowed"),
@@ -24,22 +26,22 @@ export function Lines(props: LinesProps) {
   return (
     <svg class="lines" aria-hidden="true">
       {problemsLast.map(({ line, points }) => (
-        // biome-ignore lint/a11y/noStaticElementInteractions: the port label is a button with the same action
+        // biome-ignore lint/a11y/noStaticElementInteractions: the port label or the client's card is a button with the same action
         <g
           key={lineId(line)}
           class={`line ${classOf(line, props)}`}
-          onClick={() => line.failure && onRepeat(line.failure)}
+          onClick={() => (line.failure ? onRepeat(line.failure) : line.denial && onChoose(line.denial.from))}
         >
           <title>
             {[
               `${titles.get(line.from)} → ${titles.get(line.to)}: ${line.label}`,
-              line.kind,
+              line.denial?.reason || line.kind,
               rateText(line.bytesPerSecond),
             ]
               .filter(Boolean)
               .join(", ")}
           </title>
-          {line.failure && <path class="target" d={pathOf(points)} />}
+          {(line.failure ?? line.denial) && <path class="target" d={pathOf(points)} />}
           <Stroke kind={line.kind} width={widthOf(line)} points={points} />
         </g>
       ))}
@@ -51,7 +53,9 @@ function classOf({ from, to, kind, failure }: Line, { selected, isTracing }: Lin
   const isInFront = isTracing
     ? kind === "trace"
     : selected.size === 0 || selected.has(from) || selected.has(to);
-  return [kind, failure && "failing", !isInFront && "faded"].filter(Boolean).join(" ");
+  return [kind, failure && "failing", !isInFront && "faded", isInFront && selected.size > 0 && "selected"]
+    .filter(Boolean)
+    .join(" ");
 }
 
 /** The height of a port label in pixels, and the number of characters that fit between two cards. */
@@ -147,7 +151,7 @@ function Stroke({
 const legendEntries = [
   ["allowed", "flow"],
   ["refused", "failing (click to trace)"],
-  ["denied", "denied"],
+  ["denied", "denied (click for policy)"],
   ["audited", "would be denied"],
   ["lost", "packet loss"],
 ] as const;

@@ -41,7 +41,14 @@ export function NetworkMap({
   const chosen = [...settings.selected, ...tracer.chosen];
   const pinned = [...chosen, ...tracer.hops.flatMap(itemsAt)];
   const { graph, layout, columns } = useArrangement({ snapshot, settings, matches, pinned, size });
-  const grid = new Grid(size.width, columns);
+  const fitted = Math.max(zoomRange.min, zoomToFit({ layout, columns }, size));
+  const [wantedZoom, setZoom] = useState<number | "fit">("fit");
+  const zoom = Math.min(zoomRange.max, Math.max(zoomRange.min, wantedZoom === "fit" ? fitted : wantedZoom));
+  // If the map's height limits the zoom, its cards get wider to use the window's width.
+  const fittedWidth = useRef(0);
+  if (wantedZoom === "fit" || fittedWidth.current === 0)
+    fittedWidth.current = Math.floor(size.width / fitted);
+  const grid = new Grid(fittedWidth.current, columns);
   const isChosen = ({ id, service = "" }: Item) => chosen.includes(id) || chosen.includes(service);
   const selected = new Set(graph.cards.filter((card) => itemsOn(card).some(isChosen)).map(({ id }) => id));
   // For a successful probe, omit the return path so that the highlight ends at the target.
@@ -51,11 +58,15 @@ export function NetworkMap({
   );
   const lines = mainLines(graph.lines, selected);
   const routes = routesOf([...lines, ...path.lines], layout, grid);
-  const drawing = { routes, graph, selected, isTracing: path.last !== undefined, onRepeat: tracer.repeat };
+  const drawing = {
+    routes,
+    graph,
+    selected,
+    isTracing: path.last !== undefined,
+    onRepeat: tracer.repeat,
+    onChoose,
+  };
 
-  const [wantedZoom, setZoom] = useState<number | "fit">("fit");
-  const factor = wantedZoom === "fit" ? zoomToFit({ layout, columns }, size) : wantedZoom;
-  const zoom = Math.min(zoomRange.max, Math.max(zoomRange.min, factor));
   useEffect(() => setZoom("fit"), [settings.groupBy, settings.arrangement]);
   // Fitting the map above a table would make its text too small, so it keeps its zoom and scrolls instead.
   useLayoutEffect(() => setZoom(isTableOpen && graph.cards.length > 0 ? zoom : "fit"), [isTableOpen]);
@@ -75,6 +86,7 @@ export function NetworkMap({
             <CardButton
               key={card.id}
               card={card}
+              groupTitle={graph.groups.find(({ id }) => id === card.group)?.title}
               box={grid.card(layout.cells.get(card.id) ?? { column: 0, row: 0 })}
               isSelected={selected.has(card.id)}
               isPeer={matches !== undefined && !itemsOn(card).some(({ id }) => matches.has(id))}
@@ -104,7 +116,7 @@ export function NetworkMap({
 function Sheet({ width, height, zoom, children }: RenderableProps<Size & { readonly zoom: number }>) {
   const sizeAt = (scale: number) => ({ width: `${width * scale}px`, height: `${height * scale}px` });
   return (
-    <div class={zoom < 0.75 ? "sheet distant" : "sheet"} style={sizeAt(zoom)}>
+    <div class={zoom < zoomRange.detailed ? "sheet distant" : "sheet"} style={sizeAt(zoom)}>
       <div style={{ ...sizeAt(1), transform: `scale(${zoom})`, transformOrigin: "0 0" }}>{children}</div>
     </div>
   );

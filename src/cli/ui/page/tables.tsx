@@ -54,9 +54,14 @@ export function Tables(props: TablesProps) {
   );
 }
 
-function levelOf({ verdict }: Traffic): "ok" | "warning" | "problem" {
-  if (verdict === "allowed") return "ok";
-  return verdict === "audited" ? "warning" : "problem";
+/** A flow's verdict, with the icon and color of its severity. */
+export function Verdict({ verdict }: Pick<Traffic, "verdict">) {
+  const level = verdict === "allowed" ? "ok" : verdict === "audited" ? "warning" : "problem";
+  return (
+    <span class={`verdict ${level}`}>
+      <Icon name={level} /> {verdict}
+    </span>
+  );
 }
 
 function Flows({ snapshot, selected, matches, onChoose, onRepeat }: TablesProps) {
@@ -81,9 +86,7 @@ function Flows({ snapshot, selected, matches, onChoose, onRepeat }: TablesProps)
         end(row.from, row.fromName),
         isToLocalhost(row) ? "localhost" : end(row.to, row.toName),
         row.port,
-        <span key="verdict" class={`verdict ${levelOf(row)}`}>
-          <Icon name={levelOf(row)} /> {row.verdict}
-        </span>,
+        <Verdict key="verdict" {...row} />,
         row.count,
         row.attempt === undefined ? (
           rateText(row.bytesPerSecond)

@@ -1,5 +1,6 @@
 import type { FlowReport } from "../../../api/index.ts";
-import type { Clock } from "../../../core/index.ts";
+import { type Clock, groupBy } from "../../../core/index.ts";
+import { isFailure } from "../snapshot.ts";
 import { type CountedFlow, FlowTable } from "./flow-table.ts";
 
 /** The flows reported by one node. */
@@ -48,8 +49,16 @@ export class ClusterFlows {
     for (const { table } of this.#nodes.values()) table.resetRates();
   }
 
+  /** Lists the flows. If a policy change has reversed a flow's verdict, the latest report stands. */
   list(): readonly CountedFlow[] {
-    return [...this.#nodes.values()].flatMap(({ table }) => table.list());
+    const all = [...this.#nodes.values()].flatMap(({ table }) => table.list());
+    const same = groupBy(all, ({ flow: { From, To, Protocol, Port, Verdict } }) =>
+      [From.Name, From.Address, To.Name, To.Address, Protocol, Port, isFailure(Verdict)].join(" "),
+    );
+    return [...same.values()].flatMap((reports) => {
+      const latest = reports.reduce((best, next) => (next.lastSeen > best.lastSeen ? next : best));
+      return reports.filter(({ flow }) => flow.Verdict === latest.flow.Verdict);
+    });
   }
 
   /** Returns a message for each node whose flows are incomplete. */

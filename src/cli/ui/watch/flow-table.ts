@@ -72,13 +72,12 @@ export class FlowTable {
       for (const [key, entry] of entries) entries.set(key, { ...entry, samples: [] });
   }
 
-  list(): readonly CountedFlow[] {
+  list(): readonly (CountedFlow & Pick<Entry, "lastSeen">)[] {
     const now = this.#clock.monotonic();
     const seconds = Math.max(1000, Math.min(rateWindowMs, now - this.#startedAt)) / 1000;
     return [...this.#clients.values()].flatMap((entries) =>
-      Array.from(entries.values(), ({ flow, count, samples }) => ({
-        flow,
-        count,
+      Array.from(entries.values(), ({ samples, ...entry }) => ({
+        ...entry,
         bytesPerSecond: Math.round(recent(samples, now).reduce((sum, [, bytes]) => sum + bytes, 0) / seconds),
       })),
     );

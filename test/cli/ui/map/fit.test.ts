@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { arrangeToFit, zoomToFit } from "../../../../src/cli/ui/map/fit.ts";
+import { arrangeToFit, rearrange, zoomToFit } from "../../../../src/cli/ui/map/fit.ts";
 import { graphOf } from "../../../../src/cli/ui/map/graph.ts";
 import { Grid } from "../../../../src/cli/ui/map/grid.ts";
 import { groupings } from "../../../../src/cli/ui/map/groups.ts";
-import { sampleCluster, shopAndBlog, snapshotOf } from "../sample-cluster.ts";
+import { fourStacks, sampleCluster, shopAndBlog, snapshotOf } from "../sample-cluster.ts";
 
 /** The map's share of a 1366×768 window. */
 const size = { width: 990, height: 650 };
@@ -47,3 +47,21 @@ for (const groupBy of ["network", "stack"] as const)
     const nodes = arranged.layout.frames.find(({ group }) => group === "nodes") ?? assert.fail();
     assert.equal(nodes.columns * nodes.rows, 2);
   });
+
+for (const groupBy of groupings)
+  test(`stacks that are deployed one service at a time don't pile up when grouping by ${groupBy}`, () => {
+    const graphWith = (count: number) =>
+      graphOf(snapshotOf(fourStacks(count)), { groupBy, unfolded: new Set() });
+    let arranged = arrangeToFit(graphWith(1), size);
+    for (let count = 2; count <= 25; count++) arranged = rearrange(graphWith(count), arranged, size);
+    assert.ok(zoomToFit(arranged, size) >= 0.64, `${zoomToFit(arranged, size)}`);
+  });
+
+test("cards stay in place while new ones fit at a detailed zoom", () => {
+  const [before, after] = [5, 7].map((count) =>
+    graphOf(snapshotOf(fourStacks(count)), { groupBy: "network", unfolded: new Set() }),
+  );
+  const first = arrangeToFit(before, size);
+  const { cells } = rearrange(after, first, size).layout;
+  for (const [id, cell] of first.layout.cells) assert.deepEqual(cells.get(id), cell);
+});

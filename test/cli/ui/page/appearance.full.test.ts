@@ -1,6 +1,7 @@
 // Tests the real `weft ui` in Chromium against a fake daemon. Screenshots are saved to dist/screenshots for
 // manual review.
 import assert from "node:assert/strict";
+import { EventEmitter, on } from "node:events";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TraceRequest } from "../../../../src/api/index.ts";
@@ -20,6 +21,7 @@ import { type RunningUi, startUi } from "../running-ui.ts";
 import {
   daemonOf,
   failingFlow,
+  fourStacks,
   openStream,
   sampleCluster,
   shopAndBlog,
@@ -122,6 +124,82 @@ for (const stacks of [2, 8])
       },
       viewports.laptop,
     ));
+
+/** Checks that every name is whole, at least 10 px high on the screen, and wraps only between words. */
+async function assertNamesLegible({ page }: MapPage): Promise<void> {
+  const illegible = await page.evaluate(`[...document.querySelectorAll(".card strong")].filter((name) => {
+    const zoom = name.getBoundingClientRect().width / name.offsetWidth;
+    const words = [...name.childNodes].filter((node) => node.data).flatMap((node) =>
+      [...node.data.matchAll(/[^-]+/g)].map(({ index, 0: word }) => {
+        const range = new Range();
+        range.setStart(node, index);
+        range.setEnd(node, index + word.length);
+        return range;
+      }));
+    return parseFloat(getComputedStyle(name).fontSize) * zoom < 10 || name.textContent.includes("…") ||
+      words.some((word) => word.getClientRects().length > 1);
+  }).map((name) => name.textContent)`);
+  assert.deepEqual(illegible, []);
+}
+
+for (const isLive of [false, true])
+  test(`25 services in four stacks are legible on a laptop screen${isLive ? ", if deployed while it is open" : ""}`, () => {
+    let cluster = fourStacks(isLive ? 5 : 25);
+    const changes = new EventEmitter();
+    const events: AllOperations["events"] = async function* ({ signal }) {
+      for await (const _ of on(changes, "change", { signal })) yield { ...sampleEvent(1), Type: "node" };
+    };
+    return withMapOf(
+      { ...daemonOf(() => cluster), events },
+      async (map) => {
+        const screenshot = (name: string) =>
+          map.page.screenshot({
+            path: join(repositoryDir(), `dist/screenshots/25-${isLive ? "live" : "fresh"}-${name}.png`),
+          });
+        await map.card("shop_db").click(); // from now on, new flows don't rearrange the map
+        await map.button("Close").click();
+        for (const count of isLive ? [7, 11, 13, 18, 20, 25] : []) {
+          cluster = fourStacks(count);
+          changes.emit("change");
+          await map.panel.getByText(`${count} services`).waitFor();
+        }
+        const api = "customer-portal-production_api";
+        await map
+          .line("allowed", api, "customer-portal-production_postgres-primary")
+          .waitFor({ state: "attached" });
+        for (const grouping of ["network", "stack", "node"]) {
+          await map.button(`By ${grouping}`).click();
+          await map.untilMap("fits");
+          await screenshot(grouping);
+          await assertNamesLegible(map);
+          assert.deepEqual(await map.layoutErrors(), []);
+        }
+
+        await map.button("By network").click();
+        await map.card(api).click();
+        await map.panel
+          .getByRole("row", { name: /to customer-portal-production_postgres-primary 5432.*allowed/ })
+          .waitFor();
+        assert.deepEqual((await map.page.locator(".port-label.allowed:visible").allTextContents()).sort(), [
+          "5432",
+          "6379",
+          "8000",
+        ]);
+        await screenshot("selected");
+        await map.card("shop_proxy").click();
+        await map.card("shop_proxy").getByText("published").waitFor();
+      },
+      viewports.laptop,
+    );
+  });
+
+test("a denied line leads to its policy", () =>
+  withMapOf(daemonOf(sampleCluster), async (map) => {
+    const line = map.line("denied", "shop_report", "shop_db").filter({ hasText: "ingress denied by db" });
+    await line.locator(".cross").click();
+    await map.panel.getByRole("row", { name: /to shop_db 5432.*ingress denied by db/ }).waitFor();
+    await assertReadable(map, "denied");
+  }));
 
 test("draws failing connections, and traces exactly what the client dials", () => {
   const cluster = shopAndBlog();

@@ -20,7 +20,7 @@ export class MapPage {
 
   /** `selector` is an additional CSS selector, such as `.problem`. */
   card(name: string, selector = ""): Locator {
-    return this.page.locator(`.card${selector}`, { has: this.page.getByText(name, { exact: true }) });
+    return this.page.locator(`.card${selector}[data-name=${JSON.stringify(name)}]`);
   }
 
   line(kind: string, from: string, to: string): Locator {
@@ -36,7 +36,7 @@ export class MapPage {
   /** Returns each card's position, keyed by title. */
   positions(): Promise<Readonly<Record<string, string>>> {
     return this.page.evaluate(`Object.fromEntries([...document.querySelectorAll(".card")].map((card) =>
-      [card.querySelector("strong").textContent, card.offsetLeft + " " + card.offsetTop]))`);
+      [card.dataset.name, card.offsetLeft + " " + card.offsetTop]))`);
   }
 
   /** Waits until the map needs scrolling, or until it doesn't. */

@@ -49,3 +49,15 @@ test("resets a node's flow rates when its daemon restarts", async () => {
   );
   assert.equal(flows.list()[0]?.bytesPerSecond, 0);
 });
+
+test("a flow that a new policy blocks is no longer allowed, whichever node reports the denial", async () => {
+  const flows = new ClusterFlows(new TestClock());
+  const verdictsAfter = async (Node: string, Verdict: string) => {
+    await flows.follow(toAsync([{ ...sampleFlow, Node, Verdict }]));
+    return flows.list().map(({ flow }) => flow.Verdict);
+  };
+  assert.deepEqual(await verdictsAfter("east", "allowed"), ["allowed"]);
+  assert.deepEqual(await verdictsAfter("west", "denied"), ["denied"]);
+  assert.deepEqual(await verdictsAfter("east", "allowed"), ["allowed"]);
+  assert.deepEqual(await verdictsAfter("west", "refused"), ["allowed", "refused"]);
+});
