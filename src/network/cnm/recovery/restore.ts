@@ -114,14 +114,17 @@ function interruptedCalls({ tables }: RecoveryContext): RecordChanges {
  * Whether a sandbox's namespace is gone and cannot be recreated, because it was externally owned or contained a
  * plugin's link. This happens after a reboot, or when a container engine removes a namespace while weft is down.
  */
-function hasLostNetns(
+function hasLostNetns(context: RecoveryContext, sandbox: SandboxRecord): boolean {
+  const hasPluginLink = attachmentsOf(context, sandbox.id).some(
+    ({ network }) => context.drivers.get(network.driver)?.capabilities.imperative,
+  );
+  return (sandbox.externalIdentity !== undefined || hasPluginLink) && isNetnsGone(context, sandbox);
+}
+
+function isNetnsGone(
   context: RecoveryContext,
   { id, externalNetns, externalIdentity }: SandboxRecord,
 ): boolean {
-  const hasPluginLink = attachmentsOf(context, id).some(
-    ({ network }) => context.drivers.get(network.driver)?.capabilities.imperative,
-  );
-  if (externalIdentity === undefined && !hasPluginLink) return false;
   try {
     const identity = context.facts.netnsIdentity(externalNetns ?? context.paths.netns(id));
     return externalIdentity !== undefined && identity !== externalIdentity;
@@ -130,20 +133,12 @@ function hasLostNetns(
   }
 }
 
-/** Restarts the joins of sandboxes whose namespace must be recreated. They keep their addresses, but not their connections. */
-function rejoinedEndpoints({ tables, facts, paths, clock }: RecoveryContext): readonly EndpointRecord[] {
-  const isRecreated = ({ id, externalNetns }: SandboxRecord) => {
-    try {
-      facts.netnsIdentity(externalNetns ?? paths.netns(id));
-      return false;
-    } catch (error) {
-      return isKernelError(error, "ENOENT");
-    }
-  };
-  return [...tables.sandboxes.all()]
-    .filter(isRecreated)
-    .flatMap(({ id }) => tables.endpointsIn(id).filter(isConnected))
-    .map((endpoint) => ({ ...endpoint, join: { ...endpoint.join, since: clock.now() } }));
+/** Renews the joins of sandboxes whose namespace must be recreated. They keep their addresses, but no connection. */
+function rejoinedEndpoints(context: RecoveryContext): readonly EndpointRecord[] {
+  return [...context.tables.sandboxes.all()]
+    .filter((sandbox) => isNetnsGone(context, sandbox))
+    .flatMap(({ id }) => context.tables.endpointsIn(id).filter(isConnected))
+    .map((endpoint) => ({ ...endpoint, join: { ...endpoint.join, since: context.clock.now() } }));
 }
 
 /** Detects other firewalls. Failure is not fatal, because weft's own rules don't depend on them. */
