@@ -100,16 +100,19 @@ async function followsScaling(map: MapPage, { nodes: [one] }: ClusterFixture): P
 }
 
 async function showsDenial(map: MapPage, { lab, nodes: [one, , three] }: ClusterFixture): Promise<void> {
+  await three.run("thief", "--network", "shop_back");
+  await three.ok("exec", "thief", "sh", "-c", "(sleep 60 | nc db 5432) >/dev/null 2>&1 &");
+  await map.line("allowed", "thief", "shop_db").waitFor(attached);
   const ingress = [{ from: [{ service: "shop_app" }], ports: [5432] }];
   await one.client.applyPolicies({
     Policies: [{ name: "db", network: "shop_back", select: { service: "shop_db" }, ingress }],
   });
-  await three.run("thief", "--network", "shop_back");
   assert.match(
     (await lab.run(..."exec node3 weft exec thief nc -w 1 db 5432".split(" "))).stderr,
     /timed out/,
   );
   await map.line("denied", "thief", "shop_db").waitFor(attached);
+  assert.equal(await map.line("allowed", "thief", "shop_db").count(), 0);
   assert.equal(
     await map.page.evaluate(`getComputedStyle(document.querySelector(".lines .denied .cross")).color`),
     "rgb(198, 40, 40)",
