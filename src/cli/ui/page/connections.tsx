@@ -34,7 +34,7 @@ export function Connections({
       cellsOf={({ peer, port, verdict, denial }) => [
         peer,
         port,
-        [<Verdict key="" verdict={verdict} />, ` ${denial}`],
+        [<Verdict key="verdict" verdict={verdict} />, <div key="denial">{denial}</div>],
       ]}
       whenEmpty=""
     />
