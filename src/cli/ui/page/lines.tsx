@@ -151,7 +151,7 @@ function Stroke({
 const legendEntries = [
   ["allowed", "flow"],
   ["refused", "failing (click to trace)"],
-  ["denied", "denied (click for policy)"],
+  ["denied", "denied"],
   ["audited", "would be denied"],
   ["lost", "packet loss"],
 ] as const;
