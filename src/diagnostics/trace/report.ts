@@ -108,9 +108,9 @@ export function render({ lead, verdict, others, verified, unverified }: Ranking)
 
 /** An entry from the list of problems is a phrase about its check, rather than a sentence. */
 function textOf(findings: readonly Finding[]): string {
-  return findings
-    .map(({ Code, Check, Found }) => (Code === "trace" ? Found : `${capitalized(Check)}: ${Found}.`))
-    .join(" ");
+  const sentenceOf = ({ Check, Found }: Finding) =>
+    capitalized(Found.startsWith(Check) ? Found : `${Check}: ${Found}`);
+  return findings.map((one) => (one.Code === "trace" ? one.Found : `${sentenceOf(one)}.`)).join(" ");
 }
 
 function adviceOf(findings: readonly Finding[]): string {

@@ -314,7 +314,7 @@ export class AttemptMonitor {
           accepted: 0,
           refused: 0,
         }));
-      one.log = withHandshakes([], hanging, now);
+      one.log = withHandshakes(one.log, hanging, now);
       if (hanging.length > 0) one.unattributed = undefined;
     });
   }

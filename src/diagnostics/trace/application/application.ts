@@ -49,10 +49,9 @@ export async function traceApplication(
     });
   const checks = app.replicas.map((one) => guarded(checkReplica(deps, one, app.spec, request)));
   const ports = (await Promise.all(checks)).flat();
-  const isServing =
-    !causeOf({ findings: errors }) && ports.some(({ response }) => response) && !ports.some(causeOf);
+  const symptoms = { logsErrors: causeOf({ findings: errors }) !== undefined, ports };
   const [outbound, inbound, wayIn] = await Promise.all([
-    guarded(checkOutbound(deps, app, isServing, request)),
+    guarded(checkOutbound(deps, app, symptoms, request)),
     guarded(checkInbound(deps, app, problems, request)),
     guarded(checkWayIn(deps, app, ports, request)),
   ]);

@@ -18,6 +18,7 @@ import {
   traceTarget,
 } from "./attempts.ts";
 import { checkHangUp } from "./hang-up.ts";
+import type { PortCheck } from "./replicas.ts";
 
 /** How long to wait for another attempt if the first one was missed or may be yet to come, and how often to look. */
 const wait = { defaultMs: 5000, intervalMs: 500, youngMs: 10_000 } as const;
@@ -66,14 +67,19 @@ export async function watchAttempts(
   return seen.count;
 }
 
-/** Checks the servers that accepted a connection, and probes the attempts that failed. `isServing` means that requests work. */
+/** Checks the servers that accepted a connection, and probes the attempts that failed. */
 export async function checkOutbound(
   deps: TraceDeps,
   { name: app, sources }: App,
-  isServing: boolean,
+  { logsErrors, ports }: { readonly logsErrors: boolean; readonly ports: readonly PortCheck[] },
   request: TraceRequest,
 ): Promise<readonly Diagnosis[]> {
+  const portsWork = !ports.some(causeOf);
+  // The server behind an unexplained error shows only when the application connects to it again.
+  if (logsErrors && portsWork && (await observe(deps, sources)).failed.length === 0)
+    await deps.clock.sleep(wait.defaultMs);
   const { failed, peers, unattributed } = await observe(deps, sources, anyTimeMs);
+  const isServing = !logsErrors && portsWork && ports.some(({ response }) => response);
   const isNoise = ({ attempt: { sinceLastMs }, ageMs }: Observed) =>
     isServing && sinceLastMs > startupMs && ageMs - sinceLastMs < startupMs;
   const suspects = failed.filter((one) => !isNoise(one));

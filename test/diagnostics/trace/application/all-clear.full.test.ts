@@ -29,7 +29,6 @@ const answers: Readonly<Record<string, string>> = {
   t_scanned: "^ok: ",
   t_cache: "^ok: .* Port 6379 accepts connections",
   "t_shop db:5432": "^ok: ",
-  "t_sessions cache:6379": "^ok: ",
 
   t_upstream: 'host not found in upstream "shpo',
   t_variable: "keeps logging an error .* no resolver defined to resolve shop.* HTTP 502",
@@ -41,6 +40,7 @@ const answers: Readonly<Record<string, string>> = {
   t_protected: '^not-accepting: \\S+ at \\S+ accepts .* "-DENIED Redis is running in protected mode',
   t_sessions: '^not-accepting: t_protected at \\S+ accepts .* "-DENIED Redis .* write EPIPE',
   "t_sessions protected:6379": '^not-accepting: .* "-DENIED Redis',
+  "t_sessions cache:6379": "^ok: ",
   t_second: "^http: .* t_second.2.\\w+ responded with HTTP 500 .*KeyError: 'SECRET_KEY'",
   t_hung: "^http: .* timed out after 7 s.* connected to t_db\\S+ at \\S+ That server does not respond",
   t_api: `${recurring} .* relation "missing" does not exist`,

@@ -206,6 +206,13 @@ test("fails a working target only for a recurring error about it", async () => {
   assert.match(await withError("Error: c:5432 refused"), /^ok .* doesn't name this server/);
 });
 
+test("waits for an application that logs errors to connect to its server again", async () => {
+  const state = { errors: [{ text: "Error: write EPIPE", kind: "message", agesMs: [1000, 6000, 11_000] }] };
+  const report = (call: number) => ({ peers: call < 2 ? [] : [{ address: "192.0.2.9", port: 7777 }] });
+  const { summary } = await diagnoseIn(report, {}, { state, replies: () => ({ parting: "-DENIED" }) });
+  assert.match(summary, /^not-accepting .* "-DENIED".* write EPIPE/);
+});
+
 test("quotes a server that sends an error and hangs up, but accepts one that only greets", async () => {
   const after = async (parting: string) =>
     (await diagnoseIn(() => ({}), target, { replies: () => ({ parting }) })).summary;
