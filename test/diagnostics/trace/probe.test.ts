@@ -3,6 +3,7 @@ import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { createServer as createHttpServer, type RequestListener } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
+import { createServer as createTcpServer } from "node:net";
 import { test } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { createSecureContext } from "node:tls";
@@ -173,3 +174,26 @@ for (const TLS of [false, true])
         await once(server.close(), "close");
       }
     }));
+
+test("reads what a server sends first, as a reply that isn't HTTP or as its parting words", () =>
+  withNetns(1, async ([netns]) => {
+    const server = createTcpServer((socket) =>
+      socket
+        .on("error", () => {})
+        .resume()
+        .end("-DENIED go away\r\n"),
+    );
+    await once(server.listen({ fd: listenIn(netns) }), "listening");
+    try {
+      const request = { host: "api", Path: "/", TLS: false };
+      const { http } = await send(
+        netns,
+        { kind: "established", request, timeoutMs: 60_000 },
+        { tag: 20_000 },
+      );
+      assert.equal(http?.failure?.isGarbled, true);
+      assert.equal((await send(netns, { kind: "hold" }, { tag: 20_001 })).parting, "-DENIED go away");
+    } finally {
+      server.close();
+    }
+  }));

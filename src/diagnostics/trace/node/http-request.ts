@@ -1,5 +1,6 @@
 import { request as httpRequest } from "node:http";
 import { isIP, type Socket } from "node:net";
+import { Duplex } from "node:stream";
 import { connect as connectTls, type SecureContext } from "node:tls";
 import type { TraceTimings } from "../../../api/index.ts";
 import { maxMessageLength } from "../../../cluster/index.ts";
@@ -45,7 +46,7 @@ export async function timeRequest(
   const finished = new Promise<void>((resolve, reject) => {
     const headers = { "User-Agent": "weft-trace", Accept: "*/*" };
     httpRequest({
-      createConnection: () => stream,
+      createConnection: () => withoutHandle(stream).on("error", reject),
       host,
       port,
       defaultPort: TLS ? 443 : 80,
@@ -89,6 +90,12 @@ export async function timeRequest(
   if (ending !== true && !isArriving) return { ...outcome, failure: { phase, ...ending } };
   completePhase();
   return outcome;
+}
+
+/** Node.js's HTTP client refuses a socket with unread bytes, such as a nearby server's handshake or greeting. */
+function withoutHandle(socket: Socket): Duplex {
+  // @ts-expect-error The declarations lack the documented form that takes a pair of Node.js streams.
+  return Duplex.from({ readable: socket, writable: socket });
 }
 
 /** OpenSSL's verification errors for a chain that doesn't lead to a trusted CA. */
