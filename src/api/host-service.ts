@@ -61,6 +61,7 @@ import type {
   PolicyInfo,
   PolicyMatrix,
   PolicyReport,
+  Problem,
   Pruned,
   PruneReport,
   PullProgress,
@@ -90,6 +91,8 @@ import type {
   VolumeRemoval,
   VolumeRemove,
   WaitResult,
+  Webhook,
+  WebhookCreate,
 } from "./schema/index.ts";
 
 export interface LogQuery {
@@ -155,6 +158,7 @@ export interface HostService {
   readonly engines: EngineOperations;
   readonly explain: ExplainOperations;
   readonly disk: DiskOperations;
+  readonly webhooks: WebhookOperations;
   /** Throws ENGINE_OWNED if another engine runs the container. `command` is that engine's equivalent. */
   readonly checkOwner: (reference: string, command: string) => void;
 }
@@ -400,8 +404,20 @@ export interface EngineOperations {
   removeAttachment(request: Detach): Promise<void>;
 }
 
+/** The receivers of notifications. All can throw NOT_IN_CLUSTER or NOT_A_MANAGER. */
+export interface WebhookOperations {
+  /** Throws WEBHOOK_EXISTS, or INVALID_REQUEST for a bad URL or too many webhooks. */
+  add(request: WebhookCreate): Promise<void>;
+  list(): readonly Webhook[];
+  /** Throws WEBHOOK_NOT_FOUND or WEBHOOK_FAILED. */
+  test(name: string): Promise<void>;
+  /** Throws WEBHOOK_NOT_FOUND. */
+  remove(name: string): Promise<void>;
+}
+
 /** Observability and troubleshooting operations. */
 export interface ExplainOperations {
+  problems(): Promise<readonly Problem[]>;
   /** Throws CONTAINER_NOT_FOUND or NODE_UNREACHABLE. An unreachable target is not an error. */
   trace(request: TraceRequest): Promise<Trace>;
   /** Waits for an outside client and follows it. Throws INVALID_REQUEST or NODE_UNREACHABLE before the first item. */

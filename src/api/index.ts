@@ -35,6 +35,7 @@ export type {
   UpgradeHandler,
   VolumeDataOperations,
   VolumeOperations,
+  WebhookOperations,
 } from "./host-service.ts";
 export type { HttpOptions } from "./http/http-options.ts";
 export { check } from "./http/request-validation.ts";
@@ -68,18 +69,23 @@ export {
   defineFindings,
   deployFindings,
   findingOf,
+  findingText,
   isGlobal,
   isJob,
+  isShared,
   killsText,
   listenAdvice,
-  nodeFinding,
+  mergeFindings,
   percentUsed,
   type RolloutState,
   rolloutState,
+  runFinding,
   scarceResource,
-  serviceFindings,
+  scheduleFindings,
   serviceModes,
   shortTaskName,
+  since,
   unresolvedRun,
   whyUnreachable,
+  worstFirst,
 } from "./status/index.ts";

@@ -50,6 +50,7 @@ import { traceCommand } from "./commands/trace.ts";
 import { uiCommand } from "./commands/ui.ts";
 import { upCommand } from "./commands/up.ts";
 import { volumeCommand } from "./commands/volume.ts";
+import { webhookCommand } from "./commands/webhook.ts";
 import { changesManagers, isClusterWide } from "./framework/command-scope.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./framework/context.ts";
 import { WeftCommand } from "./framework/weft-command.ts";
@@ -131,6 +132,7 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "Manage service configuration files",
       configure: secretCommand("config"),
     },
+    { name: "webhook", summary: "Get notified of problems", configure: webhookCommand },
   ],
   "Host:": [
     {

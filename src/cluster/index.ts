@@ -66,6 +66,7 @@ export {
 } from "./records/records.ts";
 export { testedAddressesOf } from "./records/wireguard-phase.ts";
 export { isManagerUnavailable } from "./rpc/manager-route.ts";
+export { nodeListOf } from "./rpc/node-lists.ts";
 export { type MethodHandler, type NodeMethod, nodeMethod } from "./rpc/node-method.ts";
 export type { NodeResponse, NodeRpc } from "./rpc/node-rpc.ts";
 export { openLinkAdvice } from "./wireguard/blocked-text.ts";

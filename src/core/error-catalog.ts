@@ -232,6 +232,12 @@ export const errorCatalog = {
     "Conflict",
     "The secret or config is in use by a service. Remove it from the service first.",
   ),
+  WEBHOOK_NOT_FOUND: entry("NotFound", "No webhook has this name."),
+  WEBHOOK_EXISTS: entry("Conflict", "A webhook with this name already exists."),
+  WEBHOOK_FAILED: entry(
+    "Unavailable",
+    "The webhook's receiver is unreachable or did not accept the request.",
+  ),
   ENGINE_NOT_FOUND: entry("NotFound", "The container engine has not been added to weft."),
   ENGINE: entry(
     "Unavailable",

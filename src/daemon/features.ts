@@ -1,5 +1,5 @@
 import type { ClusterFeature } from "../cluster/index.ts";
-import { probeFeature } from "../diagnostics/index.ts";
+import { notificationFeature, probeFeature } from "../diagnostics/index.ts";
 import { policyFeature } from "../policy/index.ts";
 import { serviceFeature } from "../services/index.ts";
 import { secretFeature } from "../services/secrets/index.ts";
@@ -10,4 +10,5 @@ export const features: readonly ClusterFeature[] = [
   secretFeature,
   policyFeature,
   probeFeature,
+  notificationFeature,
 ];

@@ -79,6 +79,7 @@ async function open(deps: HostDeps, { shuttingDownForMs }: HostOptions) {
   const host = await openOperations(deps, networking, { follower, prober, discovery }, isShuttingDown);
   await jobs.add("save driver paths").attempt(() => saveDriverPaths(root, config["weft-drivers"]));
   host.attempts.start();
+  host.problems.start(jobs.group(closing, "diagnostics"));
   host.shipped.start();
   host.agent.start();
   host.names.keepRegistered();

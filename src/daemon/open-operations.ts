@@ -9,17 +9,20 @@ import { VolumeFiles } from "../containers/volumes/index.ts";
 import { weftVersion } from "../core/index.ts";
 import { freeBytes } from "../core/store/index.ts";
 import {
-  checkTraffic,
   clusterMetrics,
   containerStats,
   DaemonMetrics,
+  HostChecks,
   HostDisk,
   HostExplain,
+  HostProblems,
+  HostWebhooks,
   hostCapacity,
   hostMetrics,
   type NodeProber,
   networkState,
   overlapWarnings,
+  problemMetrics,
   ruleSets,
 } from "../diagnostics/index.ts";
 import {
@@ -88,9 +91,9 @@ export async function openOperations(
   const { launcher, images, volumes, writers, manager } = containers;
   const local = openLocalOperations(deps, networking, containers, prober, {
     leftBehind: () => volumesLeftBehind(node, executors),
-    diskUsers: () => disk.recentUsers(),
+    diskUsers: (maxAgeMs) => disk.recentUsers(maxAgeMs),
   });
-  const { host, networks, engines, names, metrics, facts, attempts } = local;
+  const { host, networks, engines, names, metrics, facts, attempts, problems } = local;
   const policies = new HostPolicies({
     controller,
     node,
@@ -171,7 +174,7 @@ export async function openOperations(
       registry,
       prober,
       attempts,
-      problems: async () => [],
+      problems: () => problems.list(),
       host,
       facts,
       events,
@@ -219,9 +222,23 @@ export async function openOperations(
     engines,
     explain,
     disk,
+    webhooks: new HostWebhooks(node),
     checkOwner: (reference, command) => checkOwner({ registry, manager }, reference, command),
   };
-  return { service, controller, node, manager, engines, executors, agent, shipped, names, metrics, attempts };
+  return {
+    service,
+    controller,
+    node,
+    manager,
+    engines,
+    executors,
+    agent,
+    shipped,
+    names,
+    metrics,
+    attempts,
+    problems,
+  };
 }
 
 /** What the local operations need from components that are built after them. */
@@ -268,18 +285,40 @@ function openLocalOperations(
   const attempts = new AttemptMonitor({ controller, clock, jobs: jobs.group(closing, "diagnostics") });
   const capacity = async () => hostCapacity([root, ...(await engines.added()).map(({ dir }) => dir)]);
   const stats = () => containerStats({ controller, registry, clock });
+  const checks = new HostChecks({
+    ...{
+      controller,
+      node,
+      registry,
+      prober,
+      attempts,
+      jobs,
+      facts,
+      launcher,
+      health,
+      clock,
+      capacity,
+      diskUsers,
+    },
+    webhooks: new HostWebhooks(node),
+    dns: config.dns,
+    usedByOthers: () => usedByOthers(node.records),
+    names: () => names.findings(),
+    engines: () => engines.engines(),
+    // Docker is usually not installed, and the check of the engines reports one that fails.
+    docker: () => enginePublishers(new EngineApi(engines.dockerSocket)).catch(() => []),
+  });
+  const problems = new HostProblems({ node, checks, clock });
   const metrics = new DaemonMetrics(async () => [
     ...(await hostMetrics({ controller, registry, node, jobs, attempts, capacity, stats })),
     ...clusterMetrics(node, prober),
+    ...problemMetrics(await problems.local()),
   ]);
   const deps = {
     controller,
     cluster: node,
     name: () => node.nodeRpc.hostnameOf(node.nodeRpc.own),
-    checkTraffic: () => checkTraffic({ node, prober, controller, registry, attempts }),
-    checkNames: () => names.findings(),
-    // Docker is usually not installed, and the check of the engines reports one that fails.
-    dockerContainers: () => enginePublishers(new EngineApi(engines.dockerSocket)).catch(() => []),
+    doctor: () => checks.doctor(),
     jobs,
     facts,
     registry,
@@ -290,14 +329,12 @@ function openLocalOperations(
     launcher,
     health,
     capacity,
-    diskUsers,
     metrics: () => metrics.text(),
-    engines: () => engines.engines(),
   };
   const host = new Host({
     ...deps,
     manager,
     plan: (request) => planRequest({ ...deps, random, images }, request),
   });
-  return { host, networks, engines, names, metrics, facts, attempts };
+  return { host, networks, engines, names, metrics, facts, attempts, problems };
 }

@@ -1,9 +1,8 @@
 import { z } from "zod";
 import { type Capacity, type DiskOperations, DiskUser, type NodeList, Pruned } from "../api/index.ts";
-import { type ClusterNode, type NodeMethod, nodeMethod } from "../cluster/index.ts";
+import { type ClusterNode, type NodeMethod, nodeListOf, nodeMethod } from "../cluster/index.ts";
 import { type Clock, within } from "../core/index.ts";
 import { type DiskDeps, diskUsers, type LocatedUser, measureTimeoutMs } from "./disk-users.ts";
-import { listOf } from "./node-lists.ts";
 
 const usageRpc = nodeMethod({ name: "disk-usage", body: z.null(), item: DiskUser });
 const pruneRpc = nodeMethod({ name: "prune", body: z.null(), item: Pruned });
@@ -24,6 +23,8 @@ export class HostDisk implements DiskOperations {
   readonly #init: HostDiskInit;
   #measuring: Promise<readonly LocatedUser[]> | undefined;
   #latest: readonly LocatedUser[] = [];
+  /** When the last measurement began, in monotonic ms. */
+  #measuredAt = Number.NEGATIVE_INFINITY;
 
   constructor(init: HostDiskInit) {
     this.#init = init;
@@ -40,13 +41,15 @@ export class HostDisk implements DiskOperations {
     return this.#callNodes(pruneRpc);
   }
 
-  /** Returns this host's disk users, from an earlier measurement if a new one takes long or fails. */
-  async recentUsers(): Promise<readonly LocatedUser[]> {
+  /** Returns this host's disk users, from an earlier measurement if it is recent, or a new one takes long or fails. */
+  async recentUsers(maxAgeMs: number): Promise<readonly LocatedUser[]> {
+    if (this.#init.clock.monotonic() - this.#measuredAt < maxAgeMs) return this.#latest;
     await within(this.#init.clock, doctorWaitMs, Promise.allSettled([this.#measure()])); // `system df` reports errors
     return this.#latest;
   }
 
   #measure(): Promise<readonly LocatedUser[]> {
+    this.#measuredAt = this.#init.clock.monotonic();
     this.#measuring ??= diskUsers({ ...this.#init, records: this.#init.node.records })
       .then((users) => (this.#latest = users))
       .finally(() => (this.#measuring = undefined));
@@ -65,6 +68,6 @@ export class HostDisk implements DiskOperations {
   async #callNodes<Item>(rpc: NodeMethod<null, Item>): Promise<readonly NodeList<Item>[]> {
     const { nodeRpc, isManager } = this.#init.node;
     const nodes = isManager ? "all" : [nodeRpc.own];
-    return (await nodeRpc.collect(rpc, null, { nodes, idleMs: 2 * measureTimeoutMs })).map(listOf);
+    return (await nodeRpc.collect(rpc, null, { nodes, idleMs: 2 * measureTimeoutMs })).map(nodeListOf);
   }
 }

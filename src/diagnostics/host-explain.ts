@@ -18,16 +18,16 @@ import {
   type InboundTraceRequest,
   type NodeList,
   type NodePing,
+  type Problem,
   type Trace,
   type TraceRequest,
 } from "../api/index.ts";
-import { type NodeMethod, nodeMethod } from "../cluster/index.ts";
+import { type NodeMethod, nodeListOf, nodeMethod } from "../cluster/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import { deepEqual, WeftError } from "../core/index.ts";
 import { capture } from "./capture/capture.ts";
 import { clusterEvents, serveEvents } from "./events/cluster-events.ts";
 import type { EventLog } from "./events/event-log.ts";
-import { listOf } from "./node-lists.ts";
 import { lossFindings } from "./probes/losses.ts";
 import { serveNextPathProbes } from "./probes/next-path.ts";
 import type { NodeProber } from "./probes/node-prober.ts";
@@ -92,6 +92,10 @@ export class HostExplain implements ExplainOperations {
     );
   }
 
+  problems(): Promise<readonly Problem[]> {
+    return this.#init.problems();
+  }
+
   trace(request: TraceRequest): Promise<Trace> {
     return diagnose(this.#init, request);
   }
@@ -143,7 +147,9 @@ export class HostExplain implements ExplainOperations {
   /** Also works on a worker, where the calls to other nodes fail and are reported as such. */
   async clusterBundle(): Promise<readonly NodeList<BundlePart>[]> {
     const { nodeRpc } = this.#init.node;
-    return (await nodeRpc.collect(bundleRpc, null, { nodes: "all", idleMs: timeoutMs.doctor })).map(listOf);
+    return (await nodeRpc.collect(bundleRpc, null, { nodes: "all", idleMs: timeoutMs.doctor })).map(
+      nodeListOf,
+    );
   }
 
   clusterEngines(): Promise<readonly NodeList<Engine>[]> {
@@ -174,6 +180,6 @@ export class HostExplain implements ExplainOperations {
     const { node } = this.#init;
     if (node.member !== undefined) void node.manager; // throws on a worker
     const responses = await node.nodeRpc.collect(rpc, body, { nodes: "all", idleMs });
-    return responses.map(listOf);
+    return responses.map(nodeListOf);
   }
 }

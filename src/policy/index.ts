@@ -5,7 +5,7 @@
 // core/store.
 
 export { AttemptMonitor, type ContainerAttempts } from "./attempts/attempt-monitor.ts";
-export { agoText, attemptKey, attemptText, dialedText } from "./attempts/attempt-view.ts";
+export { agoText, attemptFlow, attemptKey, attemptText, dialedText } from "./attempts/attempt-view.ts";
 export { currentMs, type FailedAttempt, isRepeated } from "./attempts/dial-log.ts";
 export { checkChange, checkPolicySupport, networksOf, throwOnIssues } from "./check-change.ts";
 export {

@@ -14,6 +14,7 @@ import {
   type Event,
   type ExplainOperations,
   type Flow,
+  findingOf,
   type HostOperations,
   type HostService,
   type Image,
@@ -430,6 +431,11 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
       { From: "one", To: "two", RoundTripMs: 0.42, LossPercent: 2, MTU: 1500, Problems: [] },
       { From: "two", To: "one", RoundTripMs: 0.4, MTU: 1500, Problems: [] },
     ],
+    problems: async () => [],
+    addWebhook: async () => {},
+    webhooks: () => [sampleWebhook],
+    testWebhook: async () => {},
+    removeWebhook: async () => {},
     clusterDoctor: async () =>
       onTwoNodes({
         Code: "drift",
@@ -615,6 +621,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
     engines: all,
     explain: all,
     disk: all,
+    webhooks: { add: all.addWebhook, list: all.webhooks, test: all.testWebhook, remove: all.removeWebhook },
     checkOwner: () => {},
   };
   return { service, calls };
@@ -685,4 +692,18 @@ const sampleStats = {
 
 function onTwoNodes<Item>(item: Item) {
   return ["one", "two"].map((Node) => ({ Node, Items: [item] }));
+}
+
+export const sampleWebhook = {
+  Name: "chat",
+  Heartbeat: false,
+  Created: time,
+  Pending: 1,
+  Failure: "HTTP status 503",
+};
+
+/** Builds an entry of the list of problems. */
+export function sampleProblem(Reason, Subject = "", fields = {}) {
+  const finding = findingOf(Reason, Subject, {}, ["problem", "found"]);
+  return { ...finding, Since: "2100-01-01T00:00:00.000Z", Nodes: ["east"], Services: [], ...fields };
 }

@@ -1,37 +1,53 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Finding, VolumeMoveProgress } from "../../src/api/index.ts";
+import type { VolumeMoveProgress } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
-import { sampleEvent, sampleNode, sampleSummary, toAsync } from "../api/fake-service.ts";
+import { sampleEvent, sampleNode, sampleProblem, sampleSummary, toAsync } from "../api/fake-service.ts";
 import { weft } from "./cli-fixture.ts";
 
-const finding = (
-  Level: Finding["Level"],
-  Check: string,
-  Advice = "",
-  Code: Finding["Code"] = "disk",
-): Finding => ({
-  ...{ Code, Reason: `${Code}/test`, Args: {}, Subject: "", Check, Level, Advice },
-  Found: "found",
-});
-const statusWith = (Items: Finding[]) =>
-  weft(["status"], { service: { clusterDoctor: async () => [{ Node: "east", Items }] } });
+const finding = (Level, Check, Advice = "", Code = "disk", fields = {}) =>
+  sampleProblem(`${Code}/test`, "", { Level, Check, Advice, ...fields });
+const statusWith = (problems, ...args) =>
+  weft(["status", ...args], { service: { problems: async () => problems } });
 
-test("status lists problems before warnings", async () => {
+test("status lists each problem with its node, and the same advice once", async () => {
   const { status, stdout } = await statusWith([
-    finding("note", "swap"),
-    finding("warning", "disk", "free it"),
     finding("problem", "cluster: probes", "open it", "cluster-probes"),
     finding("problem", "firewall", "open it"),
+    finding("warning", "disk", "free it", "disk", { Since: "2000-01-01T00:00:00.000Z" }),
   ]);
   assert.equal(status, 1);
-  assert.deepEqual(stdout.split("\n\n")[0]?.split("\n"), [
-    "PROBLEM  cluster: probes: found",
-    "PROBLEM  east: firewall: found",
-    "         open it",
-    "WARNING  east: disk: found",
-    "         free it",
-  ]);
+  assert.deepEqual(
+    stdout
+      .split("\n\n")[0]
+      .replace(/\d+ years/, "N years")
+      .split("\n"),
+    [
+      "PROBLEM  cluster: probes: found",
+      "PROBLEM  east: firewall: found",
+      "         open it",
+      "WARNING  east: disk: found (for N years)",
+      "         free it",
+    ],
+  );
+});
+
+test("status runs no checks, and its JSON names each problem's node", async () => {
+  const { stdout, calls } = await statusWith([finding("problem", "firewall")], "--format", "json");
+  assert.equal(JSON.parse(stdout).Problems[0].Node, "east");
+  assert.deepEqual(
+    calls.filter(([name]) => /doctor|drift|ping/i.test(name)),
+    [],
+  );
+});
+
+test("service ps shows the problems that affect its services", async () => {
+  const problems = async () => [
+    finding("problem", "container proxy.1", "trace it", "container", { Services: ["proxy", "web"] }),
+    finding("problem", "service db", "", "service", { Services: ["db"] }),
+  ];
+  const { status, stderr } = await weft(["service", "ps", "web"], { service: { problems } });
+  assert.deepEqual([status, stderr], [0, "PROBLEM  container proxy.1: found\n         trace it\n"]);
 });
 
 test("status exits 0 if there are only warnings", async () => {
@@ -39,7 +55,7 @@ test("status exits 0 if there are only warnings", async () => {
     Array.from({ length: 15 }, (_, number) => finding("warning", `w${number}`, "fix it")),
   );
   assert.equal(status, 0);
-  assert.match(stdout, /east: w11: found\n +fix it\nand 3 more \(see weft doctor\)\n/);
+  assert.match(stdout, /east: w11: found\n +fix it\nand 3 more \(see weft status --format json\)\n/);
 });
 
 for (const [code, Scope] of [
@@ -51,7 +67,7 @@ for (const [code, Scope] of [
   test(`status falls back to the local ${Scope} on ${code}`, async () => {
     const service = {
       nodes: () => Promise.reject(new WeftError(code, "no")),
-      doctor: async () => [finding("problem", "vxlan")],
+      problems: async () => [finding("problem", "vxlan")],
     };
     const { status, stdout } = await weft(["status"], { service });
     assert.match(
@@ -63,38 +79,17 @@ for (const [code, Scope] of [
 
 test("status names the worker when only one worker reports a cluster problem", async () => {
   const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Role: "worker" } as const];
-  const report = (Node: string, Check: string) => ({
-    Node,
-    Items: [finding("problem", Check, "", "cluster-job")],
-  });
-  const clusterDoctor = async () => [
-    ...[report("east", "cluster: a"), report("west", "cluster: a")],
-    ...[report("west", "cluster: b"), report("west.1f1f1f1f1f1f", "service c")],
+  const report = (Check, ...Nodes) => finding("problem", Check, "", "cluster-job", { Nodes });
+  const problems = async () => [
+    report("cluster: a", "east", "west"),
+    report("cluster: b", "west"),
+    report("service c", "west.1f1f1f1f1f1f"),
   ];
-  const { stdout } = await weft(["status"], { service: { nodes, clusterDoctor } });
+  const { stdout } = await weft(["status"], { service: { nodes, problems } });
   assert.deepEqual(stdout.match(/(?<=^PROBLEM +)\S.*/gm), [
     "cluster: a: found",
     "west: cluster: b: found",
     "west.1f1f1f1f1f1f: service c: found",
-  ]);
-});
-
-test("status reports a node that is down only once", async () => {
-  const nodes = async () => [sampleNode, { ...sampleNode, Hostname: "west", Status: "down" } as const];
-  const unreachable = (...nodes: string[]) => ({
-    ...finding("warning", `unreachable ${nodes}`, "", "cluster-reachability"),
-    Args: { nodes },
-  });
-  const down = { ...finding("problem", "west is down", "", "cluster-node-state"), Subject: "west" };
-  const clusterDoctor = async () => [
-    { Node: "east", Items: [down, unreachable("west"), unreachable("west", "north")] },
-    ...["west", "north"].map((Node) => ({ Node, Items: [], Failure: "no response" })),
-  ];
-  const { stdout } = await weft(["status"], { service: { nodes, clusterDoctor } });
-  assert.deepEqual(stdout.match(/(?<=^(PROBLEM|WARNING) +)\S.*/gm), [
-    "west is down: found",
-    "checks: north was not checked: no response",
-    "unreachable west,north: found",
   ]);
 });
 

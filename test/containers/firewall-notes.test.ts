@@ -3,7 +3,6 @@ import type { ContainerCreateInput } from "../../src/api/index.ts";
 import { parseAddress } from "../../src/core/index.ts";
 import { diagnose } from "../../src/diagnostics/index.ts";
 import { bridgeOption } from "../../src/network/drivers/index.ts";
-import { sampleCapacity } from "../api/fake-service.ts";
 import { closedFirewall, FixedFacts } from "../linux/facts/fixed-facts.ts";
 import { type ContainerFixture, containerTest, withCommand } from "./container-fixture.ts";
 
@@ -26,19 +25,16 @@ async function noted(
 }
 
 async function doctorOf({ world: { controller, bare } }: ContainerFixture, docker = []) {
-  const none = Promise.resolve([]);
+  const none = async () => [];
   const daemon = {
     controller,
     dns: [],
-    diskUsers: async () => [],
-    capacity: Promise.resolve(sampleCapacity),
-    cluster: Promise.resolve(undefined),
-    jobs: [],
-    docker: Promise.resolve(docker),
+    usedByOthers: () => [],
+    docker: async () => docker,
+    names: none,
+    engines: none,
   };
-  return (
-    await diagnose(bare.facts, { ...daemon, traffic: none, names: none, containers: none, engines: none })
-  )
+  return (await diagnose(bare.facts, daemon))
     .filter(({ Reason }) => Reason.startsWith("published-ports/firewall-"))
     .map(({ Level, Subject, Args }) => `${Level} ${Subject} ${Args.ports}`);
 }

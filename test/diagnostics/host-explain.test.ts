@@ -27,6 +27,7 @@ async function threeHosts() {
           Subject: "",
           Check: name,
           Level: "ok",
+          Certainty: "observed",
           Found: "",
           Advice: "",
         },

@@ -42,6 +42,8 @@ export class WeftClient extends BaseClient {
   readonly backup = (): AsyncGenerator<Uint8Array> => this.bytes("GET", "/v1/store/backup");
   /** Returns metrics in the Prometheus text format. */
   readonly metrics = (): Promise<string> => this.text("GET", "/metrics");
+  /** Lists known problems, worst first: of the whole cluster if this is a manager, or else of this host. */
+  readonly problems = (): Promise<readonly api.Problem[]> => this.json("GET", "/v1/problems");
   /** Sends a probe packet and returns its path, with a diagnosis if there is no reply. */
   readonly trace = (body: z.input<typeof api.TraceRequest>): Promise<api.Trace> =>
     this.json("POST", "/v1/trace", { body });
@@ -551,6 +553,17 @@ export class WeftClient extends BaseClient {
   /** Removes a stack's services, waits for their tasks to stop, then removes its remaining resources. */
   readonly removeStack = (stack: string): Promise<readonly api.StackChange[]> =>
     this.json("DELETE", "/v1/stacks/{stack}", { reference: stack });
+  /** Registers a URL for the cluster's notifications or heartbeats. */
+  readonly addWebhook = (body: z.input<typeof api.WebhookCreate>): Promise<void> =>
+    this.json("POST", "/v1/webhooks", { body });
+  /** Lists webhooks, without their URLs. */
+  readonly webhooks = (): Promise<readonly api.Webhook[]> => this.json("GET", "/v1/webhooks");
+  /** Sends a test notification or a heartbeat, and fails unless the receiver accepts it. */
+  readonly testWebhook = (webhook: string): Promise<void> =>
+    this.json("POST", "/v1/webhooks/{webhook}/test", { reference: webhook });
+  /** Removes a webhook. */
+  readonly removeWebhook = (webhook: string): Promise<void> =>
+    this.json("DELETE", "/v1/webhooks/{webhook}", { reference: webhook });
   /** Opens a stream to a container for attach, exec, and port forwarding. */
   readonly containerStream = (container: string): Promise<Channel> =>
     this.channel("POST", "/v1/containers/{container}/stream", { reference: container });

@@ -17,3 +17,4 @@ export * from "./service.ts";
 export * from "./stack.ts";
 export * from "./trace.ts";
 export * from "./volume.ts";
+export * from "./webhook.ts";

@@ -52,6 +52,7 @@ export const checkNames = {
   unchecked: (subject) => subject,
   underlay: (subject) => `underlay: ${subject}`,
   "upstream-dns": () => "upstream DNS",
+  webhook: (subject) => `webhook ${subject}`,
 } satisfies Record<string, (subject: string) => string>;
 
 export type FindingCode = keyof typeof checkNames;
@@ -60,6 +61,6 @@ export type FindingCode = keyof typeof checkNames;
 export const argLimits = { characters: 256, items: 32 } as const;
 
 /** Whether a check covers the cluster rather than a single host. */
-export function isClusterCheck(code: FindingCode): boolean {
-  return code.startsWith("cluster-");
+export function isShared(code: FindingCode): boolean {
+  return code.startsWith("cluster-") || ["service", "deploy", "webhook", "node-unchecked"].includes(code);
 }

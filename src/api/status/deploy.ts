@@ -49,7 +49,10 @@ export function deployFindings(history: readonly Deploy[]): readonly Finding[] {
   );
   const canRollBack = hasReplaced && history.some(({ IsRollbackTarget }) => IsRollbackTarget);
   const args = { stack, number, state, pending, message, canRollBack };
-  if (state === "running") return [finding("deploy/running", stack, args)];
-  if (hasBegun && pending.length > 0) return [finding("deploy/halfway", stack, args)];
-  return state === "failed" ? [finding("deploy/failed", stack, args)] : [];
+  const report = (reason: Parameters<typeof finding>[0]) => [
+    { ...finding(reason, stack, args), Since: latest.Ended ?? latest.Started },
+  ];
+  if (state === "running") return report("deploy/running");
+  if (hasBegun && pending.length > 0) return report("deploy/halfway");
+  return state === "failed" ? report("deploy/failed") : [];
 }

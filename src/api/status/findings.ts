@@ -1,4 +1,5 @@
-import type { Finding } from "../schema/index.ts";
+import { groupBy, timeText } from "../../core/index.ts";
+import type { Finding, NodeList } from "../schema/index.ts";
 import { argLimits, checkNames, type FindingCode } from "./checks.ts";
 
 /** Identifies one outcome of a check. Scripts depend on these, so don't rename them. */
@@ -31,4 +32,45 @@ export function findingOf(Reason: Reason, Subject: string, args: Args, text: Tex
   }
   const Check = checkNames[Code](Subject);
   return { Code, Reason, Args, Subject, Check, Level, Certainty: "observed", Found, Advice };
+}
+
+/** Sets a finding's start time, in Unix ms, if that is known. */
+export function since(time: number | undefined, finding: Finding): Finding {
+  return time === undefined ? finding : { ...finding, Since: timeText(time) };
+}
+
+/** Renders a finding as a warning about a request. Such findings name their subject in `Found`. */
+export function findingText({ Found, Advice }: Finding): string {
+  return Advice === "" ? Found : `${Found}. ${Advice}`;
+}
+
+const levels: readonly Finding["Level"][] = ["problem", "warning", "note", "ok"];
+
+export function worstFirst<Item extends Finding>(findings: readonly Item[]): readonly Item[] {
+  return findings.toSorted((a, b) => levels.indexOf(a.Level) - levels.indexOf(b.Level));
+}
+
+const finding = defineFindings({
+  "node-unchecked/no-response": (a: { node: string; error: string }) => [
+    "problem",
+    `${a.node} was not checked: ${a.error}`,
+    "see weft node ls, and run weft doctor on that node",
+  ],
+});
+
+/** Combines what several nodes report, keeping the earliest start time. A node that failed becomes a finding. */
+export function mergeFindings(
+  lists: readonly NodeList<Finding>[],
+): readonly (Finding & { readonly Nodes: string[] })[] {
+  const all = lists.flatMap(({ Node: node, Items, Failure: error }) =>
+    [
+      ...(error === undefined ? [] : [finding("node-unchecked/no-response", "", { node, error })]),
+      ...Items,
+    ].map((item) => ({ node, item })),
+  );
+  const groups = groupBy(all, ({ item: { Since: _, ...rest } }) => JSON.stringify(rest));
+  return Array.from(groups.values(), (same) => {
+    const [Since] = same.flatMap(({ item }) => item.Since ?? []).sort();
+    return { ...same[0].item, ...(Since && { Since }), Nodes: [...new Set(same.map(({ node }) => node))] };
+  });
 }

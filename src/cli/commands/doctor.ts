@@ -1,22 +1,18 @@
 import { type Command, Option } from "commander";
 import type { Finding, NodeList } from "../../api/index.ts";
-import { defineFindings } from "../../api/status/index.ts";
-import { groupBy, howToStart, isWeftError } from "../../core/index.ts";
+import { defineFindings, mergeFindings, worstFirst } from "../../api/status/index.ts";
+import { howToStart, isWeftError } from "../../core/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import type { OutputLine } from "../messages/color.ts";
 import { ExitError, errorLine } from "../messages/failures.ts";
 import { type Listing, listingRenderer } from "../text/listing.ts";
+import { reportersText } from "../text/problem-lines.ts";
 import { addFormatOption } from "../text/template.ts";
-import { allNodesOption, itemsOf, type OnNode, withNodeColumn } from "./all-nodes.ts";
+import { allNodesOption, type OnNode, withNodeColumn } from "./all-nodes.ts";
 
 const finding = defineFindings({
   "daemon/not-running": (a: { socket: string }) => ["note", "not running", howToStart(a.socket)],
   "daemon/forbidden": (a: { error: string }) => ["warning", "not checked: permission denied", a.error],
-  "node-unchecked/no-response": (a: { node: string; error: string }) => [
-    "problem",
-    `${a.node} was not checked: ${a.error}`,
-    "see weft node ls, and run weft doctor on that node",
-  ],
 });
 
 const listing: Listing<Finding> = {
@@ -31,8 +27,6 @@ const listing: Listing<Finding> = {
   ],
   shown: ["Check", "Level", "Found"],
 };
-
-const levels: readonly Finding["Level"][] = ["problem", "warning", "note", "ok"];
 
 interface DoctorOptions {
   readonly format?: string;
@@ -82,24 +76,12 @@ async function report<Item extends Finding>(
   if (findings.some(({ Level }) => Level === "problem")) throw new ExitError(1);
 }
 
-export function worstFirst<Item extends Finding>(findings: readonly Item[]): readonly Item[] {
-  return findings.toSorted((a, b) => levels.indexOf(a.Level) - levels.indexOf(b.Level));
-}
-
 /** Merges the findings of all nodes, combining duplicates into one row. */
-export function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<Finding>[] {
-  const all = lists.map(({ Node, Items, Failure }): NodeList<Finding> => {
-    if (Failure === undefined) return { Node, Items };
-    return {
-      Node,
-      Items: [finding("node-unchecked/no-response", "", { node: Node, error: Failure }), ...Items],
-    };
-  });
-  const groups = groupBy(itemsOf(all), ({ Node: _, ...finding }) => JSON.stringify(finding));
-  return Array.from(groups.values(), (same) => {
-    const nodes = [...new Set(same.map(({ Node }) => Node))];
-    return { ...same[0], Node: nodes.length === lists.length && nodes.length > 1 ? "all" : nodes.join(",") };
-  });
+function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<Finding>[] {
+  return mergeFindings(lists).map(({ Nodes, ...one }) => ({
+    ...one,
+    Node: reportersText({ Nodes }, lists.length),
+  }));
 }
 
 /** Advice is printed below the table, because it would make the rows too wide for a terminal. */

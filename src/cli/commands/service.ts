@@ -39,6 +39,7 @@ import {
   printListing,
   withFilter,
 } from "../text/listing.ts";
+import { problemLines } from "../text/problem-lines.ts";
 import { serviceExecCommand } from "./exec.ts";
 import { hostExecutable, imageAndCommand, withRootfsHint } from "./image-or-program.ts";
 import { defineInspect } from "./inspect.ts";
@@ -204,13 +205,17 @@ function tasksCommand(command: Command, context: CliContext): void {
     .action(async (names: readonly string[], options: ListingOptions) => {
       const filters = withFilter(options, "service", names);
       await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
-      for (const name of names) {
-        const service = await context.client.service(name);
-        const { ClosedPorts, Warnings } = service;
-        if (options.format === undefined && !options.quiet)
-          await context.print(scheduleText(service, context.environment.now()));
-        await context.printWarnings([...ClosedPorts.map(({ Message }) => Message), ...Warnings]);
-      }
+      if (options.format !== undefined || options.quiet) return;
+      const now = context.environment.now();
+      const [problems, services] = await Promise.all([
+        context.client.problems(),
+        Promise.all(names.map((name) => context.client.service(name))),
+      ]);
+      for (const service of services) await context.print(scheduleText(service, now));
+      const own = problems.filter(({ Services }) =>
+        services.some(({ Spec }) => Services.includes(Spec.Name)),
+      );
+      await context.printErrorLines(problemLines(own, [], now).map(({ text }) => text));
     });
 }
 

@@ -3,7 +3,7 @@ import { commandPath } from "./weft-command.ts";
 
 /** Commands and groups of commands that any manager can serve. All others stay on the context's host. */
 const clusterWide =
-  `service, stack, secret, config, node, status, system, ui, graph, flows, trace, port-forward,
+  `service, stack, secret, config, webhook, node, status, system, ui, graph, flows, trace, port-forward,
   cluster inspect, cluster update, cluster join-token, cluster backup, cluster keys, cluster ca, volume move,
   volume release, network ls, network inspect, policy ls, policy inspect`.split(/,\s+/);
 

@@ -1,6 +1,6 @@
 import { WeftClient } from "../../api/client/index.ts";
 import type { Node, NodeRole } from "../../api/index.ts";
-import { isClusterCheck } from "../../api/status/index.ts";
+import { isShared } from "../../api/status/index.ts";
 import { isWeftError, shortId, systemClock, WeftError, waitUntil } from "../../core/index.ts";
 import { switchToHost, updateContext } from "../contexts/context-file.ts";
 import { rememberNodeAddress } from "../contexts/node-addresses.ts";
@@ -174,7 +174,7 @@ function warnUnusedOptions(
 /** Prints doctor warnings, skipping cluster checks because membership is about to change. */
 async function printFindings(context: CliContext, daemon: WeftClient, { host }: SshAddress): Promise<void> {
   const findings = (await daemon.doctor()).filter(
-    ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isClusterCheck(Code),
+    ({ Code, Level }) => (Level === "problem" || Level === "warning") && !isShared(Code),
   );
   await context.printWarnings(
     findings.map(({ Check, Found, Advice }) => `${host}: ${Check}: ${Found}${Advice && ` (${Advice})`}`),

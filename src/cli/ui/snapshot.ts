@@ -17,7 +17,7 @@ export interface Item {
   readonly service?: string | undefined;
   /** The name of the item's stack or Compose project. */
   readonly stack?: string | undefined;
-  /** For a service that has a problem, the task that failed most recently. */
+  /** For a service that has a problem, the task whose failure it is. */
   readonly failure?: TaskFailure | undefined;
   /** Labels in `key=value` form, one per line. */
   readonly labels?: string | undefined;
@@ -79,7 +79,7 @@ export function isFailure(verdict: string): boolean {
   return verdict === "refused" || verdict === "unanswered" || verdict === "unresolved";
 }
 
-/** A warning or problem in the `weft doctor` format. */
+/** An entry in the list of problems. */
 export interface Problem extends Finding {
   /** IDs of the affected items. */
   readonly about: readonly string[];

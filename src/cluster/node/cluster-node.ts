@@ -282,11 +282,11 @@ export class ClusterNode {
     if (nodes.length > 0) throw upgradePending(nodes);
   }
 
-  /** Runs health checks, which can take seconds. Undefined outside a cluster or on a clone. */
-  async health(): Promise<NodeHealth | undefined> {
+  /** See {@link healthOf}. Undefined outside a cluster or on a clone. */
+  async health(options = { recheck: true }): Promise<NodeHealth | undefined> {
     if (isWeftError(this.#session?.removal, "NODE_CLONED")) return undefined; // other findings would mask the root cause
     const { EtcdVersion } = await this.#network.installedEtcd();
-    return this.#session && healthOf(this.#session, this, EtcdVersion);
+    return this.#session && healthOf(this.#session, this, EtcdVersion, options);
   }
 
   /** Reprobes the paths to live nodes and returns the paths to all nodes. Throws NOT_IN_CLUSTER. */

@@ -11,7 +11,7 @@ import { type Conversion, conversionIn } from "../wireguard/conversion.ts";
 import type { PeerStatus, WireguardPeers } from "../wireguard/wireguard-peers.ts";
 import type { NodePath } from "./paths.ts";
 import { nodesToUpgrade } from "./pending-upgrade.ts";
-import { type Quorum, quorumOf } from "./quorum.ts";
+import { type Quorum, quorumOf, quorumWith } from "./quorum.ts";
 import type { Session } from "./session.ts";
 
 /** Cluster health as seen from one node. */
@@ -56,7 +56,7 @@ export interface NodeHealth {
   readonly usedByOthers: readonly (UsedPrefixes & { readonly hostname: string })[];
 }
 
-/** Rechecks tunnel ports, manager quorum and paths to other nodes. Can take several seconds. */
+/** Reports what the node knows. With `recheck`, it first tests its ports, quorum and paths, which can take seconds. */
 export async function healthOf(
   session: Session,
   host: {
@@ -66,14 +66,15 @@ export async function healthOf(
     readonly wireguard: WireguardPeers;
   },
   installedEtcd: string | undefined,
+  { recheck }: { readonly recheck: boolean },
 ): Promise<NodeHealth> {
   const { records } = session;
-  await session.tunnels.syncPorts({ again: true });
+  if (recheck) await session.tunnels.syncPorts({ again: true });
   const [quorum, toUpgrade] = await Promise.all([
-    quorumOf(session),
+    recheck ? quorumOf(session) : quorumWith(session, (node) => host.isAlive(node)),
     nodesToUpgrade(session),
-    session.checkPaths({ again: true }),
-    host.wireguard.verify(),
+    recheck && session.checkPaths({ again: true }),
+    recheck && host.wireguard.verify(),
   ]);
   const { fabric } = records;
   return {

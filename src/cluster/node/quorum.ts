@@ -32,23 +32,26 @@ const majorityOf = (count: number) => Math.floor(count / 2) + 1;
 
 /** Polls the managers to check quorum. Can take several seconds. */
 export async function quorumOf(session: Session): Promise<Quorum> {
-  const { records } = session;
-  // A busy manager can time out calling itself.
-  const reachable = [records.own?.id, ...(await session.managers.reachable())];
-  const voters = votersAmong(records.nodes);
-  const needed = majorityOf(voters.length);
-  const silent = voters.filter(({ id }) => !reachable.includes(id)).map(({ hostname }) => hostname);
+  const reachable = await session.managers.reachable();
+  const quorum = quorumWith(session, (node) => reachable.includes(node));
   // The other managers are either slow or have just failed, which the election takes seconds to notice.
-  const isLost = voters.length - silent.length < needed && !(await confirmQuorum(session));
-  const leadership = isLost ? "no quorum" : session.role.leadership;
+  const isLost = quorum.voters - quorum.silent.length < quorum.needed && !(await confirmQuorum(session));
+  return isLost && quorum.leadership !== undefined ? { ...quorum, leadership: "no quorum" } : quorum;
+}
+
+/** Describes the quorum without asking the managers. */
+export function quorumWith({ records, role }: Session, isReachable: (node: Id) => boolean): Quorum {
+  const voters = votersAmong(records.nodes);
+  // A busy manager can time out calling itself.
+  const silent = voters.filter(({ id }) => id !== records.own?.id && !isReachable(id));
   return {
     voters: voters.length,
-    needed,
-    silent,
+    needed: majorityOf(voters.length),
+    silent: silent.map(({ hostname }) => hostname),
     joining: records.nodes
       .filter((node) => node.role === "manager" && !voters.includes(node))
       .map(({ hostname }) => hostname),
-    leadership: records.own?.role === "manager" ? leadership : undefined,
+    leadership: records.own?.role === "manager" ? role.leadership : undefined,
   };
 }
 

@@ -29,6 +29,7 @@ import { TunnelController } from "../overlay/tunnel-controller.ts";
 import { type Heartbeat, maxMessageLength, protocolVersion, type ShutdownNotice } from "../protocol.ts";
 import type { NodeRecords } from "../records/node-records.ts";
 import { type NodeStatus, nodeStatus } from "../records/node-status.ts";
+import { uniqueNameOf } from "../records/records.ts";
 import { Managers } from "../rpc/managers.ts";
 import { ReverseConnections } from "../rpc/reverse-connections.ts";
 import { reconcileOwnKey } from "../wireguard/own-key.ts";
@@ -339,7 +340,9 @@ export class Session {
     const { manager } = this.role;
     const { nodes, own } = this.records;
     const all =
-      manager === undefined ? [] : nodes.map(({ id, hostname }) => ({ hostname, ...manager.statusOf(id) }));
+      manager === undefined
+        ? []
+        : nodes.map((node) => ({ hostname: uniqueNameOf(node), ...manager.statusOf(node.id) }));
     const reason = notReadyReasonOf(this.#condition(this.follower.streamDownMs));
     if (manager === undefined && own !== undefined && reason !== "")
       return [{ hostname: own.hostname, ...nodeStatus("unready", reason) }];

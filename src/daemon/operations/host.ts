@@ -9,7 +9,6 @@ import {
   type ContainerProcess,
   type ContainerSummary,
   type DriftItem,
-  type Engine,
   enumFilter,
   type FilterKeys,
   type Filters,
@@ -44,7 +43,6 @@ import {
   type Clock,
   type Dirs,
   type Id,
-  type Jobs,
   messageOf,
   parseTime,
   systemCodeOf,
@@ -53,37 +51,25 @@ import {
   unlessError,
   WeftError,
 } from "../../core/index.ts";
-import type { LocatedUser } from "../../diagnostics/index.ts";
-import { containerFindings, diagnose } from "../../diagnostics/index.ts";
-import type { Publisher } from "../../engines/index.ts";
-import type { HostFacts } from "../../linux/facts/index.ts";
 import type { Controller, HostDrift } from "../../network/cnm/index.ts";
 import { type PortBinding, parseExposed } from "../../network/ports/index.ts";
-import type { DaemonConfig } from "../config.ts";
 
 export interface HostInit {
   readonly controller: Controller;
-  readonly cluster: Pick<ClusterNode, "health" | "member">;
+  readonly cluster: Pick<ClusterNode, "member">;
   /** Returns this host's name as shown in flow logs and traces. */
   readonly name: () => string;
-  readonly checkTraffic: () => Promise<readonly Finding[]>;
-  readonly checkNames: () => Promise<readonly Finding[]>;
-  readonly dockerContainers: () => Promise<readonly Publisher[]>;
-  readonly jobs: Pick<Jobs, "failing">;
-  readonly facts: HostFacts;
+  readonly doctor: () => Promise<readonly Finding[]>;
   readonly registry: ContainerRegistry;
   readonly manager: ContainerManager;
   readonly dirs: Dirs;
-  readonly config: DaemonConfig;
   readonly clock: Clock;
   readonly version: string;
   readonly launcher: Pick<Launcher, "exec" | "exitFile" | "dirOf" | "logPath" | "pidOf" | "processes">;
   readonly health: Pick<HealthWatch, "statusOf">;
   readonly plan: (request: PlanRequest) => Promise<Plan>;
   readonly capacity: () => Promise<Capacity>;
-  readonly diskUsers: () => Promise<readonly LocatedUser[]>;
   readonly metrics: () => Promise<string>;
-  readonly engines: () => Promise<readonly Engine[]>;
 }
 
 /** Implements the API for inspecting and diagnosing the host and its containers. */
@@ -224,25 +210,8 @@ export class Host implements HostOperations {
     };
   }
 
-  async doctor(): Promise<readonly Finding[]> {
-    const { controller, facts, config, cluster } = this.#init;
-    const pending = {
-      cluster: cluster.health(),
-      capacity: this.capacity(),
-      engines: this.#init.engines(),
-      docker: this.#init.dockerContainers(),
-      traffic: this.#init.checkTraffic(),
-      names: this.#init.checkNames(),
-      containers: containerFindings(this.#init.registry.all(), this.#init),
-    };
-    await Promise.allSettled(Object.values(pending)); // diagnose() reports any failures
-    return diagnose(facts, {
-      ...pending,
-      controller,
-      dns: config.dns,
-      diskUsers: this.#init.diskUsers,
-      jobs: [...this.#init.jobs.failing(), ...this.#init.registry.failingRestarts()],
-    });
+  doctor(): Promise<readonly Finding[]> {
+    return this.#init.doctor();
   }
 
   plan(request: PlanRequest): Promise<Plan> {

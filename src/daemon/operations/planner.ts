@@ -12,11 +12,13 @@ import {
 } from "../../containers/runtime/index.ts";
 import { type Clock, type Id, Jobs, type Random, WeftError } from "../../core/index.ts";
 import type { Controller } from "../../network/cnm/index.ts";
+import type { DaemonConfig } from "../config.ts";
 import { Host, type HostInit } from "./host.ts";
 
 /** The real host's components that a dry run needs. */
 export interface PlannerInit extends Omit<HostInit, "registry" | "manager" | "plan"> {
   readonly controller: Controller;
+  readonly config: DaemonConfig;
   readonly random: Random;
   readonly images: Pick<Images, "find" | "layersOf">;
 }

@@ -1,4 +1,4 @@
-import { defineFindings, type Finding, nodeFinding } from "../../api/index.ts";
+import { defineFindings, type Finding, type NodeState } from "../../api/index.ts";
 import type { NodeHealth } from "../../cluster/index.ts";
 import { caFindings } from "./ca-findings.ts";
 import { encryptionFindings } from "./encryption-findings.ts";
@@ -7,7 +7,23 @@ import { pathFindings } from "./path-findings.ts";
 import { quorumFinding } from "./quorum-finding.ts";
 import { hiddenSubnetFinding, wireguardFindings } from "./wireguard-findings.ts";
 
+const nodeAdvice: Readonly<Record<NodeState, string>> = {
+  ready:
+    "fix this on one of the affected nodes. Run `weft network inspect NETWORK` there to list containers and their addresses",
+  unready: "fix the problem on that node. It will resume accepting tasks automatically",
+  away: "start weft on that node before the restart grace period ends, or its tasks will be rescheduled",
+  disconnected:
+    "check that the node can reach the managers (port 2377/tcp by default), and run `weft doctor` on it",
+  down: "start the node, or remove it with `weft node rm`",
+};
+
 const finding = defineFindings({
+  "cluster-node-warning/reported": (a: { message: string }) => ["problem", a.message, nodeAdvice.ready],
+  "cluster-node-state/not-ready": (a: { state: NodeState; code: string; message: string }) => [
+    a.state === "away" ? "warning" : "problem",
+    `node is ${a.state} and not accepting tasks: ${a.message}`,
+    nodeAdvice[a.state],
+  ],
   "cluster-network/unavailable": (a: { message: string }) => [
     "warning",
     `network is unavailable on this node: ${a.message}`,
@@ -54,10 +70,7 @@ export function clusterFindings({
   hiddenSubnets,
   isManager,
 }: NodeHealth): readonly Finding[] {
-  const readiness = [
-    quorumFinding(quorum),
-    ...unready.map(({ hostname, state, reason }) => nodeFinding(hostname, state, reason)),
-  ];
+  const readiness = [quorumFinding(quorum), ...unready.map(nodeFinding)];
   const others = [
     ...(isAwaitingUpgrade || toUpgrade.length > 0
       ? [finding("cluster-upgrade/pending", "", { nodes: toUpgrade })]
@@ -78,4 +91,10 @@ export function clusterFindings({
   ];
   if (silent.length === 0) return [finding("cluster-reachability/ok", "", { count: nodes }), ...others];
   return [finding("cluster-reachability/unreachable", "", { nodes: silent }), ...others];
+}
+
+/** Reports a node that is not ready, or is ready but has a warning. */
+function nodeFinding({ hostname, state, code, reason: message }: NodeHealth["unready"][number]): Finding {
+  if (state === "ready") return finding("cluster-node-warning/reported", hostname, { message });
+  return finding("cluster-node-state/not-ready", hostname, { state, code, message });
 }

@@ -20,7 +20,7 @@ const finding = defineFindings({
 
 const maxLineLength = 200;
 
-interface ContainerDeps {
+export interface ContainerDeps {
   readonly health: Pick<HealthWatch, "statusOf">;
   readonly launcher: Pick<Launcher, "logPath">;
   readonly clock: Pick<Clock, "now">;

@@ -1,6 +1,5 @@
 import { existsSync } from "node:fs";
 import {
-  type Capacity,
   type Checks,
   defineFindings,
   type Engine,
@@ -17,49 +16,28 @@ import {
   hostSuitsCrun,
   missingControllers,
 } from "../../containers/runtime/index.ts";
-import {
-  type FailingJob,
-  findBinary,
-  inspectProgram,
-  isWeftError,
-  ociRuntime,
-  programs,
-  statusMessageOf,
-  unlessError,
-} from "../../core/index.ts";
+import { findBinary, inspectProgram, ociRuntime, programs, unlessError } from "../../core/index.ts";
 import type { Publisher } from "../../engines/index.ts";
-import { engineFindings, unaddedEngineFindings } from "../../engines/index.ts";
+import { unaddedEngineFindings } from "../../engines/index.ts";
 import type { Feature, HostFacts } from "../../linux/facts/index.ts";
-import { type Controller, type HostDrift, offenseMinutes } from "../../network/cnm/index.ts";
-import type { LocatedUser } from "../disk-users.ts";
+import type { Controller, HostDrift } from "../../network/cnm/index.ts";
 import { addressFindings } from "./address-findings.ts";
 import { arpFindings, bridgeRouteFindings } from "./bridge-findings.ts";
-import { clusterFindings } from "./cluster-findings.ts";
 import {
   egressFindings,
   linkForwardingFindings,
   nameserverFindings,
   tableFindings,
 } from "./connectivity-findings.ts";
-import { diskFindings } from "./disk-findings.ts";
-import { fastPathFindings } from "./fast-path-findings.ts";
 import { firewallPortFindings, interfaceRuleFindings } from "./firewall-port-findings.ts";
 import { floodFindings } from "./flood-findings.ts";
 import { lockedInputFindings } from "./locked-input-findings.ts";
-import { shadowedNameFindings } from "./name-findings.ts";
 import { overlapFindings, routedSubnets } from "./overlap-findings.ts";
 import { portFindings } from "./port-findings.ts";
 import { underlayFindings, underlayNetworksOf } from "./underlay-findings.ts";
 import { wireguardSupport } from "./wireguard-support.ts";
 
 const finding = defineFindings({
-  "connection-limit/blocked": (a: { name: string }) => [
-    "warning",
-    `new connections from ${a.name} were blocked in the last ${offenseMinutes} minutes because the conntrack table was nearly full`,
-    "check its traffic with `weft flows`; if it is legitimate, raise net.netfilter.nf_conntrack_max",
-  ],
-  "cluster-job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
-  "job/failing": (a: { error: string }) => ["problem", a.error, jobAdvice],
   "kernel-feature/available": () => ["ok", "available"],
   "program/preferred": (a: { path: string; version: string }) => [
     "ok",
@@ -130,32 +108,23 @@ const finding = defineFindings({
   ],
 });
 
-const jobAdvice = "fix the reported error, and weft will retry automatically";
 const cgroupAdvice =
   "mount cgroups with `mount -t cgroup2 cgroup2 /sys/fs/cgroup`, or run weft in an environment with writable cgroups";
 
-/** The daemon state that {@link diagnose} checks. */
+/** What {@link diagnose} needs from a daemon. */
 export interface DaemonState {
   readonly controller: Controller;
   /** The name servers in the daemon's configuration. */
   readonly dns: readonly string[];
-  readonly capacity: Promise<Capacity>;
-  readonly diskUsers: () => Promise<readonly LocatedUser[]>;
-  /** Undefined if the host isn't in a cluster. */
-  readonly cluster: Promise<NodeHealth | undefined>;
-  /** The result of checkTraffic(). */
-  readonly traffic: Promise<readonly Finding[]>;
+  readonly usedByOthers: () => NodeHealth["usedByOthers"];
   /** Findings on whether the host can resolve container names on exposed networks. */
-  readonly names: Promise<readonly Finding[]>;
-  /** The result of containerFindings(). */
-  readonly containers: Promise<readonly Finding[]>;
-  readonly engines: Promise<readonly Engine[]>;
+  readonly names: () => Promise<readonly Finding[]>;
+  readonly engines: () => Promise<readonly Engine[]>;
   /** Docker's running containers. */
-  readonly docker: Promise<readonly Publisher[]>;
-  readonly jobs: readonly FailingJob[];
+  readonly docker: () => Promise<readonly Publisher[]>;
 }
 
-/** Runs the `weft doctor` checks on the host and, if the daemon is running, on its networks. */
+/** Examines the host and, if the daemon is running, how its networks fit in. See also known-findings.ts. */
 export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<readonly Finding[]> {
   const forwards =
     daemon?.controller.networks().some(({ driver }) => driver === "bridge" || driver === "overlay") ?? false;
@@ -179,60 +148,23 @@ export async function diagnose(facts: HostFacts, daemon?: DaemonState): Promise<
 
 function daemonChecks(
   facts: HostFacts,
-  {
-    controller,
-    dns,
-    capacity,
-    diskUsers,
-    cluster,
-    traffic,
-    names,
-    containers,
-    engines,
-    docker,
-    jobs,
-  }: DaemonState,
+  { controller, dns, usedByOthers, names, engines, docker }: DaemonState,
 ): Checks {
   const subnets = routedSubnets(controller.networks());
   const links = () => facts.hostSubnets().flatMap(({ link }) => link ?? []);
   return {
-    // Don't wait for the cluster check: it can lower the MTU, which counts as drift until it is applied.
-    drift: async () => driftFindings(await controller.drift()),
     programs: programFindings, // without a daemon, the CLI runs this check
-    disk: async () => diskFindings((await capacity).Disks, diskUsers),
-    cluster: () => cluster.then((health) => (health === undefined ? [] : clusterFindings(health))),
-    traffic: () => traffic,
-    engines: () =>
-      engines.then((all) => [...all.flatMap(engineFindings), ...unaddedEngineFindings(all, links())]),
-    containers: () => containers,
-    // Every job that calls a manager fails during an upgrade, which the cluster's findings report once.
-    jobs: () => jobs.filter(({ error }) => !isWeftError(error, "INCOMPATIBLE_PEER")).map(jobFinding),
+    "other engines": async () => unaddedEngineFindings(await engines(), links()),
     addresses: () => addressFindings(facts, controller),
-    subnets: async () => overlapFindings(facts, subnets, dns, (await cluster)?.usedByOthers ?? []),
+    subnets: () => overlapFindings(facts, subnets, dns, usedByOthers()),
     routes: () => bridgeRouteFindings(facts, subnets),
     ARP: () => arpFindings(facts, subnets),
-    names: () => shadowedNameFindings(controller),
-    "host DNS": () => names,
-    "fast path": () => fastPathFindings(controller.fastPath()),
+    "host DNS": names,
     flooding: () => floodFindings(facts, controller),
-    "connection limit": () =>
-      controller.connectionLimit.offenders().map((name) => finding("connection-limit/blocked", "", { name })),
-    policies: () =>
-      controller.policies
-        .gaps()
-        .map(({ network, reason, args, level, text, advice }) =>
-          findingOf(`policies/${reason}`, network, args, [level, text, advice]),
-        ),
     "published ports": () => portFindings(facts, controller.sandboxes()),
-    "host firewall": async () => firewallPortFindings(controller, await docker),
+    "host firewall": async () => firewallPortFindings(controller, await docker()),
     underlay: () => underlayFindings(facts, underlayNetworksOf(controller)),
   };
-}
-
-function jobFinding({ component, name, error }: FailingJob): Finding {
-  return component === "cluster"
-    ? finding("cluster-job/failing", name, { error: statusMessageOf(error) })
-    : finding("job/failing", `${component}: ${name}`, { error: statusMessageOf(error) });
 }
 
 const missingLevels = { essential: "problem", major: "warning", optional: "note" } as const;
@@ -309,7 +241,7 @@ function bridgeNetfilterFindings(facts: Pick<HostFacts, "sysctl">): readonly Fin
   return [finding(value === "1" ? "bridge-netfilter/on" : "bridge-netfilter/off")];
 }
 
-function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
+export function driftFindings(drifts: readonly HostDrift[]): readonly Finding[] {
   const taken = drifts.filter(({ drift }) => drift === "port-taken");
   const others = drifts.length - taken.length;
   return [

@@ -1,6 +1,6 @@
 // Gathers what route-conflicts.ts needs from the store.
 
-import type { ServiceSpec } from "../../api/index.ts";
+import { defineFindings, type Finding, type ServiceSpec } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
 import { pendingServices } from "../model/deploys.ts";
@@ -11,8 +11,19 @@ import { type TaskIndex, templateFor } from "../scheduler/task-index.ts";
 import { proxyOf, reaches } from "./proxy-warnings.ts";
 import { lastGoodVersion } from "./put-service.ts";
 import { claimsOf } from "./route-claims.ts";
-import { type Claimant, newConflicts } from "./route-conflicts.ts";
+import { type Claimant, newConflicts, standingConflicts } from "./route-conflicts.ts";
 import { StackProblems } from "./stack-problems.ts";
+
+const finding = defineFindings(
+  {
+    "service/proxy-conflict": (a: { services: readonly string[]; subject: string; message: string }) => [
+      "problem",
+      `${a.services.join(" and ")} both claim ${a.subject}`,
+      a.message,
+    ],
+  },
+  "predicted",
+);
 
 export interface RouteRequest {
   /** The stack of a deploy. Otherwise, each service's label names its stack. */
@@ -60,6 +71,15 @@ export function checkRoutes(
   }))
     found.add("service", service, error);
   if (problems === undefined) found.throwIfAny();
+}
+
+/** Reports the conflicts that no request could refuse, such as those from before an upgrade. */
+export function routeFindings(reader: StoreReader, services: readonly ServiceRecord[]): readonly Finding[] {
+  const members = services.map(({ spec }) => ({ spec, stack: spec.Labels[stackLabel] }));
+  const proxied = claimantsOf(reader, members).filter(({ proxies }) => proxies.length > 0);
+  return standingConflicts(proxied).map(({ service, other, subject, message }) =>
+    finding("service/proxy-conflict", service, { services: [service, other], subject, message }),
+  );
 }
 
 /** Returns the specs that a service's old tasks still serve, or that an automatic rollback would restore. */

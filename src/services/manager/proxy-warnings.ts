@@ -1,6 +1,6 @@
 // Finds setups in which Traefik starts without complaint and serves errors, and names the edit that fixes each.
 
-import type { ServiceSpec } from "../../api/index.ts";
+import { defineFindings, type Finding, type ServiceSpec } from "../../api/index.ts";
 import { isExposed, networkTable, nodeTable } from "../../cluster/index.ts";
 import {
   defaultDirs,
@@ -15,6 +15,81 @@ import { type ServiceRecord, serviceTable, type TaskRecord } from "../model/reco
 import { firstTcpPorts, proxyPortsOf } from "../model/served-ports.ts";
 import { isTraefik, providerSettings, traefikLabelsOf, usesRelay } from "../model/traefik-config.ts";
 
+const portLabel = (service: string) => `traefik.http.services.${service}.loadbalancer.server.port`;
+
+const finding = defineFindings(
+  {
+    "service/proxy-no-port": (a: { service: string }) => [
+      "problem",
+      `service ${a.service} has Traefik labels, but exposes no port`,
+      `Add the label ${portLabel(a.service)}`,
+    ],
+    "service/proxy-wrong-port": (a: {
+      service: string;
+      open: readonly string[];
+      dialed: readonly string[];
+      hasLabel: boolean;
+    }) => [
+      "problem",
+      `service ${a.service} listens on ${a.open.join(", ")}, but Traefik connects to port ${a.dialed.join(", ")}`,
+      `Unless it is still starting, ${a.hasLabel ? "correct its port label" : `add the label ${portLabel(a.service)}=${a.open[0]}`}`,
+    ],
+    "service/proxy-unknown-middleware": (a: { service: string; router: string; middleware: string }) => [
+      "problem",
+      `the router ${a.router} of service ${a.service} uses the middleware ${a.middleware}, which no service defines`,
+      `Correct the name, or write ${a.middleware}@file if it is in a file`,
+    ],
+    "service/proxy-no-shared-network": (a: {
+      service: string;
+      proxy: string;
+      networks: readonly string[];
+      toExpose: string | undefined;
+    }) => [
+      "problem",
+      `service ${a.service} has Traefik labels, but shares no network with ${a.proxy}`,
+      a.toExpose === undefined
+        ? `Add ${a.service} to ${a.networks.length > 0 ? `network ${a.networks.join(" or ")}` : "a network with it"}`
+        : `Run weft network expose ${a.toExpose} on the proxy's nodes`,
+    ],
+    "service/proxy-not-enabled": (a: { service: string; proxy: string }) => [
+      "problem",
+      `${a.proxy} has exposedByDefault=false, so it ignores service ${a.service}`,
+      "Add the label traefik.enable=true",
+    ],
+    "service/proxy-labels-misplaced": (a: { service: string; proxy: string }) => [
+      "problem",
+      `${a.proxy} uses the Swarm provider, which needs the Traefik labels of service ${a.service} under deploy.labels`,
+      "Move them, or use --providers.docker",
+    ],
+    "service/proxy-no-port-label": (a: { service: string; proxy: string }) => [
+      "problem",
+      `${a.proxy} uses the Swarm provider, which needs a port for service ${a.service}`,
+      `Add the label ${portLabel(a.service)}`,
+    ],
+    "service/docker-socket": (a: { service: string }) => [
+      "warning",
+      `service ${a.service} mounts the Docker socket, which exists only on nodes with Docker and does not list weft services`,
+      `For Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} instead`,
+    ],
+    "service/discovery-on-worker": (a: { service: string }) => [
+      "warning",
+      `service ${a.service} mounts weft's Docker API socket, which only works on managers`,
+      "Add the constraint node.role==manager",
+    ],
+    "service/proxy-no-socket": (a: { service: string }) => [
+      "problem",
+      `service ${a.service} has no Docker socket to discover services with`,
+      "Mount /var/run/docker.sock, and deploy with --discovery-socket",
+    ],
+    "service/proxy-relayed-socket": (a: { service: string; relay: string }) => [
+      "warning",
+      `service ${a.service} sees only the networks of ${a.relay}, which relays the Docker socket`,
+      `weft's socket is already read-only, so mount /var/run/docker.sock in ${a.service} and remove its providers.docker.endpoint`,
+    ],
+  },
+  "predicted",
+);
+
 /** A Traefik service that uses weft's Docker API socket. */
 interface Proxy {
   readonly spec: ServiceSpec;
@@ -26,29 +101,50 @@ interface Proxy {
   readonly networks: readonly string[];
 }
 
-/** Returns warnings about a service's use of the Docker socket, and about the Traefik setups that it is part of. */
-export function proxyWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
+/** The cluster's proxies, and the services that have Traefik labels. */
+interface ProxySetup {
+  readonly proxies: readonly Proxy[];
+  readonly backends: readonly ServiceSpec[];
+}
+
+export function proxySetup(reader: StoreReader): ProxySetup {
+  const all = serviceTable.list(reader).map(({ spec }) => spec);
+  return {
+    proxies: all.flatMap((spec) => proxyOf(reader, spec)),
+    backends: all.filter((spec) => proxyPortsOf(spec) !== undefined),
+  };
+}
+
+/** Reports a service's use of the Docker socket, and why Traefik won't route to it. */
+export function proxyWarnings(
+  reader: StoreReader,
+  service: ServiceRecord,
+  setup: ProxySetup,
+): readonly Finding[] {
   const { spec } = service;
-  const isProxy = proxyOf(reader, spec).length > 0;
-  if (!isProxy && proxyPortsOf(spec) === undefined) return socketWarnings(reader, service);
-  const all = serviceTable.list(reader).map((one) => one.spec);
-  const proxies = all.flatMap((one) => proxyOf(reader, one));
-  // The backends in a proxy's own stack report their own problems.
-  const isElsewhere = ({ Labels }: ServiceSpec) =>
-    Labels[stackLabel] === undefined || Labels[stackLabel] !== spec.Labels[stackLabel];
-  const backends = isProxy ? all.filter(isElsewhere) : [spec];
   return [
     ...socketWarnings(reader, service),
-    ...backends.flatMap((one) => whyUnrouted(one, proxies) ?? []),
-    ...routerWarnings(spec, all, proxies),
+    ...whyUnrouted(spec, setup.proxies),
+    ...routerWarnings(spec, setup),
   ];
+}
+
+/** If `spec` is a proxy's, reports the backends in other stacks that get no requests. */
+export function routedBy(
+  { Name, Labels }: ServiceSpec,
+  { proxies, backends }: ProxySetup,
+): readonly Finding[] {
+  if (!proxies.some(({ spec }) => spec.Name === Name)) return [];
+  return backends
+    .filter((one) => one.Labels[stackLabel] === undefined || one.Labels[stackLabel] !== Labels[stackLabel])
+    .flatMap((one) => whyUnrouted(one, proxies));
 }
 
 /** Warns if Traefik has no port for a service's `running` tasks, or one that they don't listen on. */
 export function proxyPortWarnings(
   { spec, taskVersion }: ServiceRecord,
   running: readonly TaskRecord[],
-): readonly string[] {
+): readonly Finding[] {
   const labeled = proxyPortsOf(spec);
   const { listeners } = running.find((task) => task.spec.version === taskVersion)?.status ?? {};
   if (labeled === undefined || listeners === undefined) return [];
@@ -63,28 +159,26 @@ export function proxyPortWarnings(
   const targets = spec.Ports.flatMap(({ Protocol, Target }) => (Protocol === "tcp" ? Target : []));
   const exposed = [...(listeners.image ?? []), ...firstTcpPorts(spec.Container.ExposedPorts), ...targets];
   const expected = labeled.length > 0 ? labeled : exposed.toSorted((a, b) => a - b).slice(0, 1);
-  const label = `traefik.http.services.${spec.Name}.loadbalancer.server.port`;
-  if (expected.length === 0)
-    return [`service ${spec.Name} has Traefik labels, but exposes no port. Add the label ${label}`];
+  const service = spec.Name;
+  if (expected.length === 0) return [finding("service/proxy-no-port", service, { service })];
   const { open = [] } = listeners;
   if (open.length === 0 || expected.some((port) => open.includes(port))) return [];
-  const remedy = labeled.length > 0 ? "correct its port label" : `add the label ${label}=${open[0]}`;
-  return [
-    `service ${spec.Name} listens on ${open.join(", ")}, but Traefik connects to port ${expected.join(", ")}. Unless it is still starting, ${remedy}`,
-  ];
+  const args = {
+    service,
+    open: open.map(String),
+    dialed: expected.map(String),
+    hasLabel: labeled.length > 0,
+  };
+  return [finding("service/proxy-wrong-port", service, args)];
 }
 
 /** Warns about routers that use an undefined middleware. */
-function routerWarnings(
-  spec: ServiceSpec,
-  all: readonly ServiceSpec[],
-  proxies: readonly Proxy[],
-): readonly string[] {
+function routerWarnings(spec: ServiceSpec, { proxies, backends }: ProxySetup): readonly Finding[] {
   const near = proxies.filter((proxy) => reaches(proxy, spec));
-  const others = all.filter(
-    (one) => one.Name !== spec.Name && proxyPortsOf(one) && near.some((proxy) => reaches(proxy, one)),
+  if (near.length === 0 || proxyPortsOf(spec) === undefined) return [];
+  const others = backends.filter(
+    (one) => one.Name !== spec.Name && near.some((proxy) => reaches(proxy, one)),
   );
-  if (near.length === 0) return [];
   const own = traefikLabelsOf(spec);
   const under = (labels: ReadonlyMap<string, string>, prefix: string) =>
     new Map([...labels].filter(([key]) => key.startsWith(prefix)));
@@ -92,7 +186,7 @@ function routerWarnings(
     [...own.keys()].flatMap((key) => /^traefik\.\w+\.routers\.[^.]+\./.exec(key) ?? []),
   );
   return [...routers].flatMap((prefix) => {
-    const [, protocol, , name] = prefix.split(".");
+    const [, protocol, , router = ""] = prefix.split(".");
     const isDefined = (middleware: string) =>
       [spec, ...others].some(
         (one) =>
@@ -104,7 +198,11 @@ function routerWarnings(
       .map((one) => one.trim().replace(/@(docker|swarm)$/, ""))
       .find((one) => one !== "" && !one.includes("@") && !isDefined(one));
     if (missing === undefined) return [];
-    return `the router ${name} of service ${spec.Name} uses the middleware ${missing}, which no service defines. Correct the name, or write ${missing}@file if it is in a file`;
+    return finding("service/proxy-unknown-middleware", spec.Name, {
+      service: spec.Name,
+      router,
+      middleware: missing,
+    });
   });
 }
 
@@ -114,61 +212,50 @@ export function reaches(proxy: Proxy, { Container }: ServiceSpec): boolean {
   return Container.Networks.some(({ Network }) => proxy.networks.includes(Network));
 }
 
-function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly string[] {
+function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly Finding[] {
   const { Name, Labels } = service.spec;
-  if (mounts(service.spec, isDockerSocket))
-    return [
-      `service ${Name} mounts the Docker socket, which exists only on nodes with Docker and does not list weft services. For Traefik or Prometheus, use weft stack deploy --discovery-socket, or mount ${discoverySocketPath(defaultDirs.run)} instead`,
-    ];
+  const args = { service: Name };
+  if (mounts(service.spec, isDockerSocket)) return [finding("service/docker-socket", Name, args)];
   if (mounts(service.spec, isDiscoverySocket)) {
     if (!nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node))) return [];
-    return [
-      `service ${Name} mounts weft's Docker API socket, which only works on managers. Add the constraint node.role==manager`,
-    ];
+    return [finding("service/discovery-on-worker", Name, args)];
   }
   const settings = providerSettings(service.spec).filter((one) => /^(docker|swarm)\b(?!=false)/.test(one));
   if (settings.length === 0) return [];
   if (!usesRelay(service.spec))
     return service.spec.Container.Command.Mounts.some(({ Target }) => Target.endsWith(".sock"))
       ? []
-      : [
-          `service ${Name} has no Docker socket to discover services with. Mount /var/run/docker.sock, and deploy with --discovery-socket`,
-        ];
+      : [finding("service/proxy-no-socket", Name, args)];
   // The socket would show the relay's networks instead of Traefik's.
   if (!settings.some((one) => one.startsWith("docker.endpoint"))) return [];
   const relay = serviceTable
     .list(reader)
     .find(({ spec }) => spec.Labels[stackLabel] === Labels[stackLabel] && mounts(spec, isDiscoverySocket));
   if (relay === undefined) return [];
-  return [
-    `service ${Name} sees only the networks of ${relay.spec.Name}, which relays the Docker socket. weft's socket is already read-only, so mount /var/run/docker.sock in ${Name} and remove its providers.docker.endpoint`,
-  ];
+  return [finding("service/proxy-relayed-socket", Name, { ...args, relay: relay.spec.Name })];
 }
 
 /** Explains why no proxy would route to a service that has Traefik labels. */
-function whyUnrouted(spec: ServiceSpec, proxies: readonly Proxy[]): string | undefined {
+function whyUnrouted(spec: ServiceSpec, proxies: readonly Proxy[]): readonly Finding[] {
   const { Name, Labels, Container } = spec;
   const ports = proxyPortsOf(spec);
   const first = proxies.find((one) => one.spec.Labels[stackLabel] === Labels[stackLabel]) ?? proxies[0];
-  if (ports === undefined || first === undefined || proxies.some((one) => one.spec.Name === Name))
-    return undefined;
+  if (ports === undefined || first === undefined || proxies.some((one) => one.spec.Name === Name)) return [];
   const near = proxies.filter((proxy) => reaches(proxy, spec));
+  const args = { service: Name, proxy: (near[0] ?? first).spec.Name };
   if (near.length === 0) {
-    const [own] = Container.Networks;
-    const remedy =
-      first.spec.Container.NetworkMode === "host" && own !== undefined
-        ? `Run weft network expose ${own.Network} on the proxy's nodes`
-        : `Add ${Name} to ${first.networks.length > 0 ? `network ${first.networks.join(" or ")}` : "a network with it"}`;
-    return `service ${Name} has Traefik labels, but shares no network with ${first.spec.Name}. ${remedy}`;
+    const toExpose = first.spec.Container.NetworkMode === "host" ? Container.Networks[0]?.Network : undefined;
+    return [
+      finding("service/proxy-no-shared-network", Name, { ...args, networks: first.networks, toExpose }),
+    ];
   }
   if (near.every(({ needsOptIn }) => needsOptIn) && !traefikLabelsOf(spec).has("traefik.enable"))
-    return `${near[0]?.spec.Name} has exposedByDefault=false, so it ignores service ${Name}. Add the label traefik.enable=true`;
-  if (near.some(({ provider }) => provider !== "swarm")) return undefined;
-  const needs = `${near[0]?.spec.Name} uses the Swarm provider, which needs`;
+    return [finding("service/proxy-not-enabled", Name, args)];
+  if (near.some(({ provider }) => provider !== "swarm")) return [];
   if (proxyPortsOf({ ...spec, Container: { ...Container, Labels: {} } }) === undefined)
-    return `${needs} the Traefik labels of service ${Name} under deploy.labels. Move them, or use --providers.docker`;
-  if (Object.keys(Labels).some((key) => /^traefik\..*\.loadbalancer\.server\./i.test(key))) return undefined;
-  return `${needs} a port for service ${Name}. Add the label traefik.http.services.${Name}.loadbalancer.server.port`;
+    return [finding("service/proxy-labels-misplaced", Name, args)];
+  if (Object.keys(Labels).some((key) => /^traefik\..*\.loadbalancer\.server\./i.test(key))) return [];
+  return [finding("service/proxy-no-port-label", Name, args)];
 }
 
 /** Describes a service as a proxy, or returns nothing if it isn't one. */

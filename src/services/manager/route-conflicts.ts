@@ -51,6 +51,13 @@ export function newConflicts({ before, after, requested, takesRoutes }: RouteCha
   return problems;
 }
 
+/** Lists each conflict that exists, once. A handover is none, because the preferred service gets the requests. */
+export function standingConflicts(all: readonly Claimant[]) {
+  const conflicts = conflictsAmong(all, new Set(all.map(({ service }) => service)));
+  const ties = conflicts.filter(({ rank }) => rank === 0);
+  return Array.from(groupBy(ties, ({ key }) => key).values(), ([first]) => first);
+}
+
 /** Lists the conflicts of some services. `key` is the same from both sides, and if a stack renames its service. */
 function conflictsAmong(all: readonly Claimant[], services: ReadonlySet<string>) {
   const pairs = all
@@ -67,7 +74,12 @@ function conflictsAmong(all: readonly Claimant[], services: ReadonlySet<string>)
       ].map((conflict) => {
         const side = ({ stack, service }: Claimant, rank: number) => `${stack ?? service} ${rank}`;
         const sides = [side(own, conflict.rank), side(other, -conflict.rank)].sort();
-        return { ...conflict, service: own.service, key: [conflict.subject, ...sides].join() };
+        return {
+          ...conflict,
+          service: own.service,
+          other: other.service,
+          key: [conflict.subject, ...sides].join(),
+        };
       }),
     )
     .toArray();

@@ -1,4 +1,11 @@
-import { isGlobal, isJob, type PortProblem, type ScheduleStatus } from "../../api/index.ts";
+import {
+  defineFindings,
+  type Finding,
+  isGlobal,
+  isJob,
+  type PortProblem,
+  type ScheduleStatus,
+} from "../../api/index.ts";
 import { isInDoubt, type NodeRecord, stopsTasks, uniqueNameOf } from "../../cluster/index.ts";
 import { compact, type Id, messageOf } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
@@ -32,8 +39,24 @@ import { byAge, type TaskIndex } from "../scheduler/task-index.ts";
 import { haveStayedUp } from "../scheduler/trial.ts";
 import { exitZeroHint, isUpdating, messageWithHint } from "../scheduler/update.ts";
 import { pinsOf, type StorageView, viewOf } from "../storage/pins.ts";
+import { type CrashLoop, crashLoopOf } from "./crash-loop.ts";
 import { proxyPortWarnings } from "./proxy-warnings.ts";
 import { scheduleStatus } from "./schedule-status.ts";
+
+const finding = defineFindings({
+  "service/task-warning": (a: { message: string }) => ["warning", a.message],
+  "service/keeps-exiting": (a: { service: string; task: string }) => [
+    "warning",
+    `service ${a.service} keeps exiting`,
+    exitZeroHint,
+  ],
+});
+
+/** Why a replica is not running, and the task that shows it. */
+interface ReplicaProblem {
+  readonly message: string;
+  readonly task?: TaskRecord;
+}
 
 /** A service record plus the status derived from task and node reports. */
 export interface ServiceStatus extends ServiceRecord {
@@ -55,11 +78,11 @@ export interface ServiceStatus extends ServiceRecord {
   readonly waitingFor?: string | undefined;
   /** The name of a failed task whose logs may explain a problem or a failed update. */
   readonly failedTask?: string | undefined;
-  readonly warnings: readonly string[];
+  readonly warnings: readonly Finding[];
   /** Set if all replicas run on one node even though another has capacity, which is named if a rebalance would use it. */
   readonly crowding?: { readonly node: string; readonly rebalanceTo: string | undefined } | undefined;
-  /** Reasons why tasks are not running. */
-  readonly problems: readonly string[];
+  readonly problems: readonly ReplicaProblem[];
+  readonly crashLoops: readonly CrashLoop[];
   /** Reasons why published ports are unreachable on some nodes or tasks. */
   readonly closedPorts: readonly PortProblem[];
 }
@@ -101,7 +124,7 @@ export function statusOfServices(
       const status = statusOfService(reader, service, index, nodes, now, isUnknown);
       const blocked = whyBlocked(reader, service.id);
       if (blocked === undefined) return status;
-      return { ...status, isSettled: false, problems: [blocked, ...status.problems] };
+      return { ...status, isSettled: false, problems: [{ message: blocked }, ...status.problems] };
     } catch (error) {
       return unknownStatus(service, index, error);
     }
@@ -118,7 +141,8 @@ function unknownStatus(service: ServiceRecord, index: TaskIndex, error: unknown)
     isSettled: false,
     isStable: false,
     warnings: [],
-    problems: [`cannot determine the service's status: ${messageOf(error)}`],
+    problems: [{ message: `cannot determine the service's status: ${messageOf(error)}` }],
+    crashLoops: [],
     closedPorts: [],
   };
 }
@@ -188,13 +212,15 @@ function statusOfService(
     spec.Replicas > 0 ? [] : index.tasksOf(service.id).filter((task) => isWriter(task) && mayBeRunning(task));
   const keptFor = running.find(({ status }) => status.keptFor)?.status.keptFor;
   const problems = [
-    ...(keptFor?.isOverdue ? [keptFor.message] : []),
+    ...(keptFor?.isOverdue ? [{ message: keptFor.message }] : []),
     ...culprits.sort(byAge).map((task) => {
       const slot = index.slotsOf(service.id).get(slotKey(task)) ?? [];
       const old = slot.find((one) => mayStillWrite(one) && one.node && index.nodes.all.has(one.node));
-      return old === undefined || hasEnded(task)
-        ? `task ${task.name} is not running: ${reasonOf(task)}`
-        : `task ${old.name} may still be running, and its replacement waits: ${reasonOf(task)}`;
+      const message =
+        old === undefined || hasEnded(task)
+          ? `task ${task.name} is not running: ${reasonOf(task)}`
+          : `task ${old.name} may still be running, and its replacement waits: ${reasonOf(task)}`;
+      return { message, task };
     }),
     ...writers
       .filter(
@@ -202,9 +228,11 @@ function statusOfService(
           (task.node && !nodes.awaited.has(task.node) && !canBeStopped(task, index)) ||
           task.status.presumedEnd?.cause === "timeout",
       )
-      .map((task) => `task ${task.name} may still be running: ${reasonOf(task)}`),
+      .map((task) => ({ message: `task ${task.name} may still be running: ${reasonOf(task)}` })),
   ];
   const unknown = running.filter(isUnknown).length;
+  const slots = [...index.slotsOf(service.id).values()];
+  const crashLoops = slots.flatMap((slot) => crashLoopOf(service, slot, now) ?? []);
   return {
     ...service,
     virtuals,
@@ -216,17 +244,23 @@ function statusOfService(
     waitingFor: keptFor?.isOverdue === false ? keptFor.message : undefined,
     failedTask: culprits.find(hasEnded)?.name ?? service.update?.failure?.task,
     warnings: [
-      ...new Set(running.flatMap(({ status }) => status.warnings ?? [])),
+      ...[...new Set(running.flatMap(({ status }) => status.warnings ?? []))].map((message) =>
+        finding("service/task-warning", spec.Name, { message }),
+      ),
       ...proxyPortWarnings(service, running),
-      ...(keepsExitingZero(service, index) ? [`service ${spec.Name} keeps exiting. ${exitZeroHint}`] : []),
-      ...(runs?.Obstacle ? [`job ${spec.Name} will miss its next run, because ${runs.Obstacle}`] : []),
+      ...exitZeroWarnings(service, slots),
     ],
     crowding:
       isIdle && service.update?.state !== "paused" ? crowdingOf(service, running, index, nodes) : undefined,
     problems:
       fitsNowhere && isIdle
-        ? [`service ${spec.Name} has no tasks: no active node satisfies the placement constraints`]
+        ? [
+            {
+              message: `service ${spec.Name} has no tasks: no active node satisfies the placement constraints`,
+            },
+          ]
         : problems,
+    crashLoops,
     closedPorts: [...new Map(ports).values(), ...unreachableTasks(service, running)],
     ...(isJob(spec) && statusOfJob(service, index, nodes, now)),
     ...(runs && { runs }),
@@ -252,13 +286,17 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView,
   const isBlocked =
     !index.tasksOf(service.id).some(hasJustEnded) &&
     active.every(({ status }) => status.blockedVersion === service.version);
-  const problems = [
-    ...failed.map(jobFailure),
-    ...(isBlocked ? active.map(({ name, status }) => `task ${name} is not running: ${status.message}`) : []),
+  const problems: ReplicaProblem[] = [
+    ...failed.map((task) => ({ message: jobFailure(task), task })),
+    ...(isBlocked ? active : []).map(({ name, status }) => ({
+      message: `task ${name} is not running: ${status.message}`,
+    })),
   ];
   const awaitsNodes = isGlobal(spec) && !nodes.awaited.isSubsetOf(nodes.ready);
   if (isGlobal(spec) && progress.length === 0 && !awaitsNodes)
-    problems.push(`job ${spec.Name} has no tasks: no ready node satisfies the placement constraints`);
+    problems.push({
+      message: `job ${spec.Name} has no tasks: no ready node satisfies the placement constraints`,
+    });
   return {
     ...common,
     isSettled: completed === progress.length && problems.length === 0 && !isStopping && !awaitsNodes,
@@ -267,14 +305,18 @@ function statusOfJob(service: ServiceRecord, index: TaskIndex, nodes: NodesView,
   };
 }
 
-/** Whether the last two tasks of any replica exited with code 0 and were restarted. */
-function keepsExitingZero({ id, spec, taskVersion }: ServiceRecord, index: TaskIndex): boolean {
-  if (isJob(spec) || spec.Restart.Condition !== "any") return false;
+/** Warns if the last two tasks of any replica exited with code 0 and were restarted. */
+function exitZeroWarnings(
+  { spec, taskVersion }: ServiceRecord,
+  slots: readonly (readonly TaskRecord[])[],
+): readonly Finding[] {
+  if (isJob(spec) || spec.Restart.Condition !== "any") return [];
   const exitedZero = (task: TaskRecord) =>
     task.spec.version === taskVersion && task.status.state === "complete";
-  return [...index.slotsOf(id).values()].some(
-    (tasks) => tasks.filter(hasEnded).slice(-2).filter(exitedZero).length === 2,
-  );
+  return slots
+    .flatMap((tasks) => tasks.filter(hasEnded).slice(-2).filter(exitedZero)[1] ?? [])
+    .slice(0, 1)
+    .map(({ name }) => finding("service/keeps-exiting", spec.Name, { service: spec.Name, task: name }));
 }
 
 function crowdingOf(

@@ -1,6 +1,6 @@
 // Converts services to their API form.
 
-import type { Service } from "../../api/index.ts";
+import { findingText, type Service } from "../../api/index.ts";
 import { networkTable } from "../../cluster/index.ts";
 import { compact, messageOf, timeText } from "../../core/index.ts";
 import type { StoreReader } from "../../core/store/index.ts";
@@ -25,7 +25,12 @@ export function serviceViews(reader: StoreReader, statuses: readonly ServiceStat
     ),
     Converged: service.isSettled,
     Stable: service.isStable,
-    Warnings: [...service.warnings],
+    Warnings: [
+      ...service.warnings.map(findingText),
+      ...(service.runs?.Obstacle
+        ? [`job ${service.spec.Name} will miss its next run, because ${service.runs.Obstacle}`]
+        : []),
+    ],
     ...compact({
       Completed: service.completed,
       ScheduleStatus: service.runs,
@@ -35,7 +40,7 @@ export function serviceViews(reader: StoreReader, statuses: readonly ServiceStat
       RebalanceTo: service.crowding?.rebalanceTo,
     }),
     ClosedPorts: [...service.closedPorts],
-    Problems: [...service.problems],
+    Problems: problemsOf(service),
     ...storageOf(reader, storage, service),
     ...(update && {
       UpdateStatus: {
@@ -50,6 +55,10 @@ export function serviceViews(reader: StoreReader, statuses: readonly ServiceStat
   }));
 }
 
+function problemsOf({ problems }: Pick<ServiceStatus, "problems">): string[] {
+  return problems.map(({ message }) => message);
+}
+
 /** Describes where a service's data is. An error becomes one of its problems, so that a listing still works. */
 function storageOf(reader: StoreReader, view: StorageView, service: Omit<ServiceStatus, "update">) {
   try {
@@ -58,6 +67,9 @@ function storageOf(reader: StoreReader, view: StorageView, service: Omit<Service
       ...compact({ MissingData: missingData(reader, view, service) }),
     };
   } catch (error) {
-    return { BoundNodes: {}, Problems: [...service.problems, `cannot locate its data: ${messageOf(error)}`] };
+    return {
+      BoundNodes: {},
+      Problems: [...problemsOf(service), `cannot locate its data: ${messageOf(error)}`],
+    };
   }
 }

@@ -75,6 +75,7 @@ import {
   fakeService,
   sampleEvent,
   sampleToken,
+  sampleWebhook,
   sampleWebService,
 } from "../fake-service.ts";
 import { type LogLine, rawRequest, type TestServer, withServer } from "../http-fixture.ts";
@@ -731,6 +732,19 @@ const cases: readonly Case[] = [
     ask: (client) => client.createSecret({ Name: "password", Data: "AA==" }),
     call: ["createSecret", { Name: "password", Labels: {}, Data: "AA==" }],
     response: Created,
+  },
+  { operation: "problems", ask: (client) => client.problems(), call: ["problems"], answer: [] },
+  {
+    operation: "addWebhook",
+    ask: (client) => client.addWebhook({ Name: "chat", Url: "http://localhost/hook" }),
+    call: ["addWebhook", { Name: "chat", Url: "http://localhost/hook", Heartbeat: false }],
+  },
+  { operation: "webhooks", ask: (client) => client.webhooks(), call: ["webhooks"], answer: [sampleWebhook] },
+  { operation: "testWebhook", ask: (client) => client.testWebhook("chat"), call: ["testWebhook", "chat"] },
+  {
+    operation: "removeWebhook",
+    ask: (client) => client.removeWebhook("chat"),
+    call: ["removeWebhook", "chat"],
   },
   {
     operation: "secrets",

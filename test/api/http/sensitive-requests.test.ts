@@ -22,6 +22,7 @@ const ordinaryOperations = `
   createVolume volumes volume removeVolume pruneVolumes clusterVolumes releaseVolume removeNodeVolume
   volumeMoves cancelVolumeMove initCluster joinCluster leaveCluster cluster updateCluster clusterKeys nodes
   node updateNode removeNode secrets secret createConfig configs config removeConfig services service tasks
+  problems webhooks testWebhook
   clusterTasks serviceProgress drainProgress rebalance serviceLogs rollbackService restartService
   removeService engines addEngine removeEngine createAttachment removeAttachment openapi
   capacity clusterCapacity diskUsage prune triggerService stacks stackHistory deployProgress cancelDeploy`

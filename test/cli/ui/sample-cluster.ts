@@ -20,6 +20,7 @@ import {
   sampleFlow,
   sampleNetwork,
   sampleNode,
+  sampleProblem,
   sampleSummary,
   sampleTask,
   sampleWebService,
@@ -268,13 +269,35 @@ export function withFaults(cluster: SampleCluster, service = "shop_cache"): Samp
   };
 }
 
+/** Returns what a daemon would list for a cluster's failing nodes and services. */
+function listedProblems({ info, nodes, services, tasks }: SampleCluster) {
+  const listed = (reason, subject, fields) =>
+    sampleProblem(reason, subject, { Nodes: [info.Name], ...fields });
+  return [
+    ...nodes
+      .filter(({ Status }) => Status !== "ready")
+      .map(({ Hostname, Status, Message }) =>
+        listed("cluster-node-state/not-ready", Hostname, {
+          Found: `node is ${Status} and not accepting tasks: ${Message}`,
+          Advice: "check that the node can reach the managers, and run `weft doctor` on it",
+        }),
+      ),
+    ...services.flatMap(({ Spec: { Name }, Problems }) => {
+      const failed = tasks.find(({ Service, State }) => Service === Name && State === "failed");
+      const Advice = `see \`weft service ps ${Name}\` and \`weft service logs ${Name}\``;
+      const Args = failed ? { task: failed.Name } : {};
+      return Problems.map((Found) => listed("service/tasks-missing", Name, { Found, Advice, Args }));
+    }),
+  ];
+}
+
 /** Builds the map's data model directly from a sample cluster, without a daemon. */
 export function snapshotOf(cluster: SampleCluster): Snapshot {
   const flows = cluster.flows.map((flow) => ({ flow, count: flow.Count, bytesPerSecond: flow.Bytes ?? 0 }));
   return {
     ...emptySnapshot,
     host: cluster.info.Name,
-    problems: problemsOf(cluster, [], []),
+    problems: problemsOf(listedProblems(cluster), cluster.info.Name),
     ...trafficOf(flows, itemsOf(cluster, cluster.containers), cluster.scope !== "node"),
   };
 }
@@ -305,7 +328,7 @@ export function daemonOf(current: () => SampleCluster): Partial<AllOperations> {
     policies: () => current().policies,
     clusterTasks: async () => current().tasks,
     clusterContainers: async () => current().containers,
-    clusterDoctor: async () => [],
+    problems: async () => listedProblems(current()),
     events: ({ signal }) => openStream([], signal),
     flows: ({ follow, signal }) =>
       openStream<FlowReport>(

@@ -120,7 +120,7 @@ test("tasks pinned to a node keep running after the node's daemon crashes", asyn
   assert.equal(fixture.statusOf(2), "down: daemon exited unexpectedly");
   assert.ok(fixture.resolves(3, "box"));
   const [db] = Services.of(fixture.manager).status([Services.of(fixture.manager).find("db")]);
-  assert.match(db?.problems.join() ?? "", /node host2 is down \(daemon exited/);
+  assert.match(db?.problems.map(({ message }) => message).join() ?? "", /node host2 is down \(daemon exited/);
   await cluster.during(fixture.host(2).start());
   await fixture.pass(10);
   assert.deepEqual(fixture.tasks()[1], pinned);

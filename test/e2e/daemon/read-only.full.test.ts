@@ -86,6 +86,13 @@ async function plantCanaries(daemon: TestDaemon, registry: FakeRegistry): Promis
   registry.credentials = `ann:${canary}-login`;
   assert.equal((await run("login", "-u", "ann", "--password-stdin", registry.host)).status, 0);
   await daemon.ok("cluster", "init", "--advertise-addr", "192.0.2.1", "--wireguard=false");
+  await daemon.ok(
+    "webhook",
+    "add",
+    "--heartbeat",
+    "beat",
+    `http://${canary}:${canary}@127.0.0.1:1/${canary}`,
+  );
   await daemon.ok("node", "update", "--label-add", `key=${canary}`, "self");
   await daemon.ok(
     "volume",
@@ -131,7 +138,7 @@ async function plantCanaries(daemon: TestDaemon, registry: FakeRegistry): Promis
     `/app/${canary}`,
   );
   await until("a restart fails", async () =>
-    JSON.stringify(await client.doctor()).includes(`/app/${canary}`),
+    JSON.stringify(await client.problems()).includes(`/app/${canary}`),
   );
 
   writeFileSync(join(dir, "data"), `${canary}-data`);

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ServiceSpec } from "../../../src/api/index.ts";
-import { proxyPortWarnings, proxyWarnings } from "../../../src/services/manager/proxy-warnings.ts";
+import { findingText, ServiceSpec } from "../../../src/api/index.ts";
+import { proxyPortWarnings } from "../../../src/services/manager/proxy-warnings.ts";
+import { serviceWarnings } from "../../../src/services/manager/service-warnings.ts";
 import { Services } from "../../../src/services/manager/services.ts";
 import { front, ServiceFixture } from "../../cluster/simulation/service-fixture.ts";
 import { taskRecord } from "../agent/agent-fixture.ts";
@@ -92,7 +93,7 @@ for (const [name, [expected, ...specs]] of Object.entries(cases))
       services.push(
         await cluster.during(Services.of(manager).create(ServiceSpec.parse({ ...spec, Replicas: 0 }))),
       );
-    assert.match(proxyWarnings(manager.store, services.at(-1) ?? assert.fail()).join("\n"), expected);
+    assert.match(serviceWarnings(manager.store, services.at(-1) ?? assert.fail()).join("\n"), expected);
   });
 
 test("warns if Traefik has no port for a task, or the wrong one", () => {
@@ -122,6 +123,6 @@ test("warns if Traefik has no port for a task, or the wrong one", () => {
       taskVersion: task.spec.version,
       spec,
     };
-    assert.match(proxyPortWarnings(service, [task]).join(), expected);
+    assert.match(proxyPortWarnings(service, [task]).map(findingText).join(), expected);
   }
 });

@@ -44,7 +44,7 @@ test("suggests a job when a service keeps exiting with code 0", async () => {
     await world.services.report(node, { Tasks: [{ Task: id, State: "complete", Message: "exited" }] });
     await world.decide();
     const { problems, warnings } = world.services.status()[0] ?? assert.fail();
-    assert.match(problems.join(), /exited\. .* use mode replicated-job/);
+    assert.match(problems.map(({ message }) => message).join(), /exited\. .* use mode replicated-job/);
     assert.equal(warnings.length, warningCount);
   }
 });

@@ -33,5 +33,5 @@ export function placementOf({ running, nodes }: ServiceWorld): string {
 export const problemsOf = ({ services }: ServiceWorld) =>
   services
     .status()
-    .flatMap(({ problems }) => problems)
+    .flatMap(({ problems }) => problems.map(({ message }) => message))
     .join("\n");

@@ -32,7 +32,12 @@ for (const [Update, state, commands] of [
     assert.deepEqual([update?.state, commandsOf(world)], [state, commands]);
     assert.match(update?.message ?? "", new RegExp(`^task \\S+ failed: ${listenError}$`));
     if (state === "paused" && Update.Order === "stop-first")
-      assert.match(statusOf(world).problems.join(), /is not running: it listens on 3000/);
+      assert.match(
+        statusOf(world)
+          .problems.map(({ message }) => message)
+          .join(),
+        /is not running: it listens on 3000/,
+      );
     await world.put(version("mended"));
     await world.run(60_000);
     assert.deepEqual([statusOf(world).update?.state, commandsOf(world)], ["completed", ["mended", "mended"]]);

@@ -32,7 +32,12 @@ for (const Order of ["start-first", "stop-first"])
 
     world.statuses.set(nodeAt(world, 3).id, nodeStatus("grace-expired"));
     await world.run(2000);
-    assert.match(status().problems.join(), /^node host3 is down .* weft node rm --force host3$/);
+    assert.match(
+      status()
+        .problems.map(({ message }) => message)
+        .join(),
+      /^node host3 is down .* weft node rm --force host3$/,
+    );
     assert.ok(isKept());
 
     world.statuses.clear();

@@ -20,7 +20,11 @@ async function withFullDisk(nodes, spec) {
     world,
     node,
     oldStates: () => old.map((id) => world.services.tasks().find((task) => task.id === id).status.state),
-    problems: () => world.services.status()[0].problems.join(),
+    problems: () =>
+      world.services
+        .status()[0]
+        .problems.map(({ message }) => message)
+        .join(),
   };
 }
 

@@ -170,7 +170,10 @@ test("keeps old tasks running when an update has an unsatisfiable placement cons
   const kept = world.running;
   assert.equal(kept.length, 3);
   assert.match(
-    world.services.status(world.services.all())[0]?.problems.join() ?? "",
+    world.services
+      .status(world.services.all())[0]
+      ?.problems.map(({ message }) => message)
+      .join() ?? "",
     /satisfies the placement constraints/,
   );
   await world.put({ Replicas: 4 });
@@ -228,7 +231,8 @@ test("a rolling update has no downtime when the new task's node loses a required
 
 test("reports a problem when no node satisfies a global service's constraints", async () => {
   const world = await worldOf(2);
-  const problems = () => world.services.status(world.services.all())[0]?.problems;
+  const problems = () =>
+    world.services.status(world.services.all())[0]?.problems.map(({ message }) => message);
   const node = await world.addNode({ labels: { zone: "a" } });
   await world.put({ Mode: "global", Constraints: ["node.labels.zone==a"] });
   await world.run(2000);

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type ServiceSpecInput, serviceFindings } from "../../../src/api/index.ts";
+import { type ServiceSpecInput, scheduleFindings } from "../../../src/api/index.ts";
 import { nodeStatus, nodeTable } from "../../../src/cluster/index.ts";
 import { type ServiceWorld, worldOf } from "../manager/service-world.ts";
 import { nodeAt, placementOf } from "../manager/stateful-world.ts";
@@ -38,7 +38,7 @@ const historyOf = (world: ServiceWorld) =>
     .reverse()
     .join(", ");
 const findingsOf = (world: ServiceWorld) =>
-  serviceFindings({ Spec: { Name: "web" }, Problems: [], ClosedPorts: [], ScheduleStatus: runsOf(world) })
+  scheduleFindings("web", runsOf(world))
     .map(({ Level, Found }) => `${Level}: ${Found}`)
     .join("\n");
 
@@ -150,7 +150,7 @@ test("a run that no node can take is missed, and doesn't start later", async () 
 test("warns ahead of time if no node could take a run", async () => {
   const world = await hourlyJob({ Constraints: ["node.hostname==typo"] });
   assert.match(findingsOf(world), /^warning: the job will miss its next run, because no node satisfies/);
-  assert.match(statusOf(world).warnings.join(), /will miss its next run/);
+  assert.match(findingsOf(world), /will miss its next run/);
 });
 
 test("a run on a node that is down fails, and the next one starts elsewhere", async () => {

@@ -41,7 +41,8 @@ test("resubmitting the same spec resumes a paused update", async () => {
   assert.deepEqual([updated(world), world.services.all()[0]?.update?.state], [2, "completed"]);
 });
 
-const problemsOf = ({ services }: ServiceWorld) => services.status(services.all())[0]?.problems ?? [];
+const problemsOf = ({ services }: ServiceWorld) =>
+  services.status(services.all())[0]?.problems.map(({ message }) => message) ?? [];
 
 for (const [remedy, more] of Object.entries({
   "stop-first": {},

@@ -67,7 +67,9 @@ const container = show("Id Name Image Created State Status Health Ports Networks
   Labels,
 });
 const secret = show("Id Name Created UsedBy", { Labels });
-const finding = show("Code Reason Subject Check Level Certainty Since Found Advice", { Args: showAll });
+const finding = show("Code Reason Subject Check Level Certainty Since Found Advice Nodes Services", {
+  Args: showAll,
+});
 const engine = show("Name Socket Version Problems");
 const stats = show("Name Read");
 const capacity = show("", { Disks: show("Path") });
@@ -86,8 +88,8 @@ export const readOnlyViews: Readonly<Record<string, View>> = {
   ping: unchanged,
   version: show("Version ApiVersion KernelVersion NodeVersion Arch"),
   info: show("Name RootDir RunDir StartedAt NodeId NodeRole"),
-  doctor: finding,
-  clusterDoctor: onEachNode(finding),
+  problems: finding,
+  webhooks: show("Name Created Failure"),
   events: show("Id Time Type Action", { Actor: show("Id Name", { Attributes: eventAttributes }) }),
   stats,
   clusterStats: onEachNode(stats),

@@ -13,6 +13,7 @@ import {
   NodePing,
   NodePruned,
   NodeStats,
+  Problem,
   Trace,
   TraceRequest,
 } from "../../schema/index.ts";
@@ -33,6 +34,15 @@ const Port = z
 
 /** Observability and troubleshooting routes. */
 export const explainRoutes: readonly AnyRoute[] = [
+  route({
+    method: "GET",
+    path: "/v1/problems",
+    operation: "problems",
+    summary:
+      "Lists known problems, worst first: of the whole cluster if this is a manager, or else of this host.",
+    response: { kind: "list", item: Problem },
+    run: ({ explain }) => explain.problems(),
+  }),
   route({
     method: "POST",
     path: "/v1/trace",

@@ -18,6 +18,7 @@ import { serviceRoutes } from "./service-routes.ts";
 import { stackRoutes } from "./stack-routes.ts";
 import { withUpgradeCheck } from "./upgrade-check.ts";
 import { volumeRoutes } from "./volume-routes.ts";
+import { webhookRoutes } from "./webhook-routes.ts";
 
 const openApiRoute = route({
   method: "GET",
@@ -42,6 +43,7 @@ export const routes: readonly AnyRoute[] = [
   ...secretRoutes("config"),
   ...serviceRoutes,
   ...stackRoutes,
+  ...webhookRoutes,
   ...channelRoutes,
   ...engineRoutes,
   openApiRoute,

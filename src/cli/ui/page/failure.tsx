@@ -1,4 +1,3 @@
-import type { RenderableProps } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import type { TaskFailure } from "../snapshot.ts";
 import { type RequestState, request } from "./requests.ts";
@@ -18,13 +17,11 @@ export function Failure({ Id, Name, Node, Message, Changed }: TaskFailure) {
   );
 }
 
-/** Shows a failed task's last log line, or `children` if there is none. Use the task ID as the key. */
-export function LastLogLine({ Id, children }: RenderableProps<Pick<TaskFailure, "Id">>) {
+/** Shows a failed task's last log line. Use the task ID as the key. */
+export function LastLogLine({ Id }: Pick<TaskFailure, "Id">) {
   const log = useFailureLog(Id);
   const line = log.state === "done" ? log.value.findLast((text) => text !== "") : undefined;
-  return line === undefined ? (
-    children
-  ) : (
+  return line === undefined ? null : (
     <p>
       <strong>Last log line:</strong> <samp>{line}</samp>
     </p>

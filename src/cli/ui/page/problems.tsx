@@ -75,33 +75,34 @@ export function ProblemList({
       })}
       {problems.length > maxProblems && (
         <p>
-          And {problems.length - maxProblems} more. Run <code>weft doctor --all-nodes</code> to see them all.
+          And {problems.length - maxProblems} more. Run <code>weft status --format json</code> to see them
+          all.
         </p>
       )}
     </>
   );
 }
 
-/** Suggests a fix. If a task has failed, its last log line says more than advice on finding the log. */
+/** Suggests a fix. If the problem is a failed task, also shows that task's last log line. */
 function NextStep({
-  problem: { Reason, Advice },
+  problem: { Args, Advice },
   subject,
 }: {
   readonly problem: Problem;
   readonly subject: Item | undefined;
 }) {
-  const task = Reason === "service/tasks-missing" ? subject?.failure?.Id : undefined;
-  const advice = Advice !== "" && (
-    <p>
-      <strong>Next step:</strong> <WithCode text={Advice} />
-    </p>
-  );
-  return task === undefined ? (
-    advice
-  ) : (
-    <LastLogLine key={task} Id={task}>
-      {advice}
-    </LastLogLine>
+  const failure = subject?.failure;
+  return (
+    <>
+      {failure && String(Args.task).startsWith(`${failure.Name}.`) && (
+        <LastLogLine key={failure.Id} Id={failure.Id} />
+      )}
+      {Advice !== "" && (
+        <p>
+          <strong>Next step:</strong> <WithCode text={Advice} />
+        </p>
+      )}
+    </>
   );
 }
 

@@ -1,29 +1,34 @@
 import { stripVTControlCharacters } from "node:util";
 import type { WeftClient } from "../../../api/client/index.ts";
-import type { Service, Task } from "../../../api/index.ts";
+import type { Task } from "../../../api/index.ts";
 import { shortTaskName } from "../../../api/status/index.ts";
-import type { TaskFailure } from "../snapshot.ts";
+import type { Item, Problem } from "../snapshot.ts";
 
 const maxLogLines = 10;
 const maxLineLength = 1000;
 
-/** Returns a service's most recently failed task, unless the service has recovered. */
-export function lastFailure(
-  { Spec, Problems, UpdateStatus }: Service,
+/** Gives each service the failed task that one of its problems names. */
+export function withFailures(
+  items: readonly Item[],
+  problems: readonly Problem[],
   tasks: readonly Task[],
-): TaskFailure | undefined {
-  if (Problems.length === 0 && UpdateStatus?.State !== "paused") return undefined;
-  const [last] = tasks
-    .filter(({ Service, State }) => Service === Spec.Name && (State === "failed" || State === "rejected"))
-    .sort((a, b) => Date.parse(b.Changed) - Date.parse(a.Changed));
-  if (last === undefined) return undefined;
-  const { Id, Name, Node, Message, Changed } = last;
-  return { Id, Name: shortTaskName(Name), Node, Message, Changed };
+): readonly Item[] {
+  return items.map((item) => {
+    const name = problems.find(({ about, Args }) => about.includes(item.id) && Args.task !== undefined)?.Args
+      .task;
+    const task =
+      item.kind === "service" && name !== undefined ? tasks.find(({ Name }) => Name === name) : undefined;
+    if (task === undefined) return item;
+    const { Id, Name, Node, Message, Changed } = task;
+    return { ...item, failure: { Id, Name: shortTaskName(Name), Node, Message, Changed } };
+  });
 }
 
-/** Returns a failed task's last log lines. Logs can be sensitive, so any other `id` yields no lines. */
+/** Returns the last log lines of a task that exited. Logs can be sensitive, so any other `id` yields no lines. */
 export async function failureLog(client: WeftClient, id: string): Promise<readonly string[]> {
-  const task = (await client.clusterTasks()).find(({ Id, State }) => Id === id && State === "failed");
+  const task = (await client.clusterTasks()).find(
+    ({ Id, State }) => Id === id && (State === "failed" || State === "complete"),
+  );
   if (task === undefined) return [];
   const lines: string[] = [];
   for await (const { Text } of client.serviceLogs(task.Name, { tail: maxLogLines })) {

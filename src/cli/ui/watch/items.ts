@@ -3,7 +3,6 @@ import { hasEnded, replicasText, shortTaskName } from "../../../api/status/index
 import { composeProjectLabel, serviceLabel, shortId, stackLabel, taskLabel } from "../../../core/index.ts";
 import { sanitize } from "../sanitize.ts";
 import { type Item, itemId } from "../snapshot.ts";
-import { lastFailure } from "./failures.ts";
 import type { DaemonRecords } from "./records.ts";
 
 /** Resolves a network name, as seen from a node, to its map item ID. */
@@ -27,10 +26,7 @@ export function itemsOf(
   const all = [
     ...(nodes.length === 0 ? [hostItem(info.Name)] : nodes.map(nodeItem)),
     ...networks.filter(({ ConfigOnly }) => !ConfigOnly).map((network) => networkItem(network, info.Name)),
-    ...services.map((service) => ({
-      ...serviceItem(service, wantedTasks, networkIdOf),
-      failure: lastFailure(service, tasks),
-    })),
+    ...services.map((service) => serviceItem(service, wantedTasks, networkIdOf)),
     ...containers.map((placed) => containerItem(placed, networkIdOf)),
     ...wantedTasks.map((task) => taskItem(task, networkIdOf)),
     ...containers.flatMap(({ container, node }) => inferredItems(container, node, networkIdOf)),

@@ -1,5 +1,5 @@
 import { WeftClient } from "../../../api/client/index.ts";
-import type { ContainerSummary, Event, Finding, FlowReport, NodeList, NodePing } from "../../../api/index.ts";
+import type { ContainerSummary, Event, FlowReport, NodeList, NodePing, Problem } from "../../../api/index.ts";
 import { isWeftError, type Job, type Jobs, messageOf } from "../../../core/index.ts";
 import { callDaemon, type UiDeps } from "./call-daemon.ts";
 import { ClusterFlows } from "./cluster-flows.ts";
@@ -9,7 +9,7 @@ import type { DaemonRecords } from "./records.ts";
 /** The most recent data from the nodes. */
 interface Latest {
   readonly containers: readonly NodeList<ContainerSummary>[];
-  readonly checks: readonly NodeList<Finding>[];
+  readonly problems: readonly Problem[];
   readonly pings: readonly NodePing[];
   readonly flows: ClusterFlows;
   readonly events: readonly Event[];
@@ -35,7 +35,7 @@ interface PollSchedule {
 const schedules = {
   containers: { intervalMs: 15_000, after: ["container", "network", "node"], minDelayMs: 500 },
   probes: { intervalMs: 15_000, after: ["node"], minDelayMs: 2000 },
-  checks: { intervalMs: 60_000, after: ["node", "host"], minDelayMs: 5000 },
+  problems: { intervalMs: 5000, after: ["node", "host", "container", "service", "task"], minDelayMs: 500 },
   flows: { intervalMs: 30_000, after: ["policy", "node"], minDelayMs: 1000 },
 } as const satisfies Record<string, PollSchedule>;
 
@@ -54,7 +54,6 @@ export class NodeReports {
   readonly #polls = new Map<Job, PollSchedule>();
   /** Jobs still waiting for their first response. */
   readonly #pending = new Set<Job>();
-  #recheck = { problems: "", delayMs: 0 };
   #latest: Latest;
 
   /** Starts polling, which continues until {@link close}. */
@@ -65,7 +64,7 @@ export class NodeReports {
     this.#jobs = jobs.group(this.#closed.signal);
     this.#latest = init.earlier ?? {
       containers: [],
-      checks: [],
+      problems: [],
       pings: [],
       flows: new ClusterFlows(deps.clock),
       events: [],
@@ -84,9 +83,7 @@ export class NodeReports {
           : local(await client.containers()),
     }));
     this.#poll("probes", async (client) => ({ pings: scope === "host" ? [] : await pingsOf(client) }));
-    this.#poll("checks", async (client) => ({
-      checks: scope === "cluster" ? await client.clusterDoctor() : local(await client.doctor()),
-    }));
+    this.#poll("problems", async (client) => ({ problems: await client.problems() }));
   }
 
   get latest(): Latest {
@@ -100,18 +97,15 @@ export class NodeReports {
 
   /** Returns messages describing missing or stale data. */
   gaps(): readonly string[] {
-    const failures = (what: string, lists: readonly NodeList<unknown>[]) =>
-      lists.flatMap(({ Node, Failure }) =>
-        Failure === undefined ? [] : `cannot load ${what} from ${Node}: ${Failure}`,
-      );
     return [
       ...(this.records.scope === "node"
         ? ["showing this node only. To see the whole cluster, use a manager that has quorum"]
         : []),
       ...Array.from(this.#pending, ({ name }) => `still loading ${name}`),
       ...this.#jobs.failing().map(({ name, error }) => `cannot load ${name}: ${messageOf(error)}`),
-      ...failures("containers", this.#latest.containers),
-      ...failures("checks", this.#latest.checks),
+      ...this.#latest.containers.flatMap(({ Node, Failure }) =>
+        Failure === undefined ? [] : `cannot load containers from ${Node}: ${Failure}`,
+      ),
       ...this.#latest.flows.gaps(),
     ];
   }
@@ -130,34 +124,10 @@ export class NodeReports {
         this.#pending.delete(job),
       );
       this.#latest = { ...this.#latest, ...result };
-      if (result.checks !== undefined) job.runAgainIn(this.#recheckDelay(result.checks));
-      if (result.containers !== undefined && hasUnexplainedFailure(this.#latest))
-        this.#wake(schedules.checks);
       job.succeed();
       this.#init.onChange();
       await this.#deps.clock.sleep(schedule.minDelayMs, signal);
     });
-  }
-
-  #wake(schedule: PollSchedule): void {
-    for (const [job, own] of this.#polls) if (own === schedule) job.wake();
-  }
-
-  /**
-   * Many problems are transient, for example during a promotion, so new ones are rechecked soon, with
-   * exponential backoff. This delay is in addition to `minDelayMs`.
-   */
-  #recheckDelay(checks: Latest["checks"]): number {
-    const problems = checks
-      .flatMap(({ Node, Items }) =>
-        Items.flatMap(({ Level, Check }) => (Level === "problem" ? `${Node} ${Check}` : [])),
-      )
-      .join();
-    this.#recheck = {
-      problems,
-      delayMs: problems === this.#recheck.problems ? 2 * this.#recheck.delayMs : 2000,
-    };
-    return problems === "" ? Number.POSITIVE_INFINITY : this.#recheck.delayMs;
   }
 
   #follow(name: string, read: (client: WeftClient) => Promise<void>): void {
@@ -196,13 +166,4 @@ function pingsOf(client: WeftClient): Promise<readonly NodePing[]> {
   return client
     .pingNodes()
     .catch((error: unknown) => (isWeftError(error, "READ_ONLY") ? [] : Promise.reject(error)));
-}
-
-/** Whether a container is restarting or unhealthy, but the checks have not reported it yet. */
-function hasUnexplainedFailure({ containers, checks }: Latest): boolean {
-  return containers.some(({ Node, Items, Failure }) => {
-    const reported = checks.find((list) => list.Node === Node)?.Items.map(({ Subject }) => Subject) ?? [];
-    const failing = Items.filter(({ State, Health }) => State === "restarting" || Health === "unhealthy");
-    return Failure === undefined && failing.some(({ Name }) => !reported.includes(Name));
-  });
 }

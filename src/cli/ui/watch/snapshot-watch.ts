@@ -1,6 +1,7 @@
 import { Events, groupBy, type Job, Jobs, messageOf, unlessAborted, within } from "../../../core/index.ts";
 import { emptySnapshot, type Snapshot } from "../snapshot.ts";
 import { callDaemon, type UiDeps } from "./call-daemon.ts";
+import { withFailures } from "./failures.ts";
 import { itemsOf, nodeName } from "./items.ts";
 import { NodeReports } from "./node-reports.ts";
 import { problemsOf } from "./problems.ts";
@@ -47,7 +48,8 @@ export class SnapshotWatch {
     const reports = this.#reports;
     if (reports === undefined) return { ...emptySnapshot, outage };
     const { records } = reports;
-    const { containers, flows, pings, checks, events } = reports.latest;
+    const { containers, flows, pings, events } = reports.latest;
+    const problems = problemsOf(reports.latest.problems, records.info.Name);
     const { items, traffic, gaps } = trafficOf(
       flows.list(),
       itemsOf(records, containers),
@@ -59,9 +61,9 @@ export class SnapshotWatch {
     );
     return {
       host: records.info.Name,
-      items,
+      items: withFailures(items, problems, records.tasks),
       traffic,
-      problems: problemsOf(records, pings, checks),
+      problems,
       pings,
       events: events.toSorted((a, b) => Date.parse(b.Time) - Date.parse(a.Time)),
       policies: Array.from(policies, ([network, all]) => ({ network, names: all.map(({ Name }) => Name) })),

@@ -138,7 +138,7 @@ export async function describe(
   const problem =
     status.spec.Replicas === 0 && status.desired === 0
       ? `service ${name} is scaled to 0 replicas`
-      : (status.problems[0] ?? progress);
+      : (status.problems[0]?.message ?? progress);
   return { service: { name, problem }, state: status.desired === 0 ? undefined : state };
 }
 

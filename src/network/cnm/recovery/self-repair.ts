@@ -42,6 +42,8 @@ export interface RepairCounters {
   /** The number of repair passes that fixed something. */
   readonly repairs: number;
   readonly repairedObjects: number;
+  /** How often something was left unrepaired, or a published port was lost. */
+  readonly failures: number;
 }
 
 /**
@@ -64,6 +66,7 @@ export class SelfRepair {
   #egressMtus: readonly (number | undefined)[] = [];
   #repairs = 0;
   #repairedObjects = 0;
+  #failures = 0;
 
   constructor(context: RecoveryContext) {
     this.#context = context;
@@ -79,7 +82,7 @@ export class SelfRepair {
   }
 
   get counters(): RepairCounters {
-    return { repairs: this.#repairs, repairedObjects: this.#repairedObjects };
+    return { repairs: this.#repairs, repairedObjects: this.#repairedObjects, failures: this.#failures };
   }
 
   /** Starts the repair loops, which handle any queued changes. Call after the host is restored. */
@@ -94,6 +97,7 @@ export class SelfRepair {
 
   /** Schedules a retry for a lost port, or for a removal that failed due to a plugin or a full disk. */
   onEvent(event: ControllerEvent): void {
+    if (event.event === "port-lost" || event.event === "repair-failed") this.#failures++;
     if (event.event === "port-lost") this.#ports.schedule();
     if (event.event !== "removal-failed" || !isWeftError(event.error)) return;
     if (event.error.code === "DISK_FULL") this.#removalsOnFullDisk.schedule();
@@ -173,6 +177,7 @@ export class SelfRepair {
     const drifts = await reconciler.drift();
     if (drifts.length === 0) return false;
     const { failures, unrepaired } = await locks.run(hostLock, () => resume(this.#context));
+    if (unrepaired.length > 0) this.#failures++;
     const notRepaired = new Set([...failures.map(({ step }) => step.identity), ...unrepaired]);
     const repaired = drifts.filter(({ identity }) => !notRepaired.has(identity));
     return this.#report(repaired, failures);

@@ -17,7 +17,7 @@ const refusedOperations = `
   createConfig config removeConfig createService serviceProgress drainProgress rebalance updateService
   rollbackService restartService triggerService runService removeService deployStack rollbackStack
   deployProgress cancelDeploy removeStack containerStream taskStream addEngine removeEngine createAttachment
-  removeAttachment openapi`
+  removeAttachment openapi doctor clusterDoctor addWebhook testWebhook removeWebhook`
   .trim()
   .split(/\s+/);
 

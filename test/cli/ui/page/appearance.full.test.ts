@@ -12,6 +12,7 @@ import {
   sampleEvent,
   sampleFlow,
   sampleNetwork,
+  sampleProblem,
   sampleSummary,
 } from "../../../api/fake-service.ts";
 import { withServer } from "../../../api/http-fixture.ts";
@@ -311,17 +312,8 @@ test("renders HTML in names and messages as plain text", () => {
         Labels: { [script]: `\u202e${script}` },
       },
     ],
-    doctor: async () => [
-      {
-        Code: "disk",
-        Reason: "disk/test",
-        Args: {},
-        Subject: "",
-        Check: script,
-        Level: "problem",
-        Found: script,
-        Advice: script,
-      },
+    problems: async () => [
+      sampleProblem("disk/test", "", { Check: script, Found: script, Advice: script, Nodes: ["node1"] }),
     ],
     events: ({ signal }) =>
       openStream([{ ...sampleEvent(1), Actor: { Id: "", Name: script, Attributes: { script } } }], signal),

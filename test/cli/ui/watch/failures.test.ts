@@ -1,17 +1,21 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Task } from "../../../../src/api/index.ts";
-import { lastFailure } from "../../../../src/cli/ui/watch/failures.ts";
-import { sampleTask, sampleWebService } from "../../../api/fake-service.ts";
+import { withFailures } from "../../../../src/cli/ui/watch/failures.ts";
+import { sampleProblem, sampleTask } from "../../../api/fake-service.ts";
 
-const tasks: readonly Task[] = [
-  { ...sampleTask, Id: "older", State: "failed", Changed: "2026-01-01T00:00:00Z" },
-  { ...sampleTask, Id: "newer", State: "rejected", Changed: "2026-01-02T00:00:00Z" },
-  { ...sampleTask, Id: "replacement", State: "pending", Changed: "2026-01-03T00:00:00Z" },
-  { ...sampleTask, Id: "unrelated", Service: "db", State: "failed", Changed: "2026-01-04T00:00:00Z" },
+const tasks = [
+  { ...sampleTask, Id: "rolled back", Name: "web.1.a", State: "failed" },
+  { ...sampleTask, Id: "exited", Name: "web.1.b", State: "complete" },
 ];
+const failureWith = (Args) => {
+  const problem = { ...sampleProblem("service/test", "web", { Args }), about: ["service:web"] };
+  return withFailures([{ id: "service:web", kind: "service" }], [problem], tasks)[0].failure?.Id;
+};
 
-test("reports a service's most recent failure until the service recovers", () => {
-  assert.equal(lastFailure({ ...sampleWebService, Problems: ["not running"] }, tasks)?.Id, "newer");
-  assert.equal(lastFailure({ ...sampleWebService, Problems: [] }, tasks), undefined);
+test("shows the task that a service's problem names, whatever its exit code", () => {
+  assert.equal(failureWith({ task: "web.1.b" }), "exited");
+});
+
+test("attaches no earlier failure to a problem that names no task", () => {
+  assert.equal(failureWith({}), undefined);
 });

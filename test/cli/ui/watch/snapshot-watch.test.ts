@@ -2,11 +2,16 @@ import assert from "node:assert/strict";
 import { EventEmitter, on } from "node:events";
 import { test } from "node:test";
 import type { Event, FlowReport } from "../../../../src/api/index.ts";
-import { type Finding, findingOf } from "../../../../src/api/index.ts";
 import type { Snapshot } from "../../../../src/cli/ui/snapshot.ts";
 import { SnapshotWatch } from "../../../../src/cli/ui/watch/snapshot-watch.ts";
 import { abortOnDispose, WeftError } from "../../../../src/core/index.ts";
-import { type AllOperations, sampleEvent, sampleFlow, sampleSummary } from "../../../api/fake-service.ts";
+import {
+  type AllOperations,
+  sampleEvent,
+  sampleFlow,
+  sampleProblem,
+  sampleSummary,
+} from "../../../api/fake-service.ts";
 import { daemonOf, openStream, type SampleCluster, sampleCluster } from "../sample-cluster.ts";
 import { type TestDeps, withDeps } from "../test-deps.ts";
 
@@ -78,7 +83,7 @@ test("refreshes the network map as soon as the daemon emits an event", () =>
     await shows("events", /policy.*container/);
     assert.equal(
       [...new Set(calls.map(([name]) => name))].sort().join(" "),
-      "clusterContainers clusterDoctor clusterTasks events flows info networks nodes pingNodes policies services",
+      "clusterContainers clusterTasks events flows info networks nodes pingNodes policies problems services",
     );
     assert.equal(calls.filter(([name]) => name === "pingNodes" || name === "events").length, 2);
   }));
@@ -86,7 +91,7 @@ test("refreshes the network map as soon as the daemon emits an event", () =>
 test("reruns node pings and health checks early when a node changes", () =>
   withWatch({}, async ({ change, clock, calls }) => {
     change("node");
-    for (const wanted of ["pingNodes", "clusterDoctor"])
+    for (const wanted of ["pingNodes", "problems"])
       await clock.until(wanted, () => calls.filter(([name]) => name === wanted).length > 1, 5000);
   }));
 
@@ -148,7 +153,7 @@ for (const [code, gaps, pings] of [
         code !== "NOT_IN_CLUSTER",
       );
       assert.equal(watch.snapshot().pings.length, pings);
-      assert.ok(calls.some(([name]) => name === "doctor"));
+      assert.ok(calls.some(([name]) => name === "problems"));
     }));
 
 test("warns about incomplete flow data until the affected nodes report normally again", () => {
@@ -182,55 +187,37 @@ test("shows traffic under a node's new name after the node is renamed", () =>
     await shows("traffic", /"to":"node:renamed"[^}]*"bytesPerSecond":2048/);
   }));
 
-test("rechecks a new problem with exponential backoff", () => {
-  let runs = 0;
-  const clusterDoctor = async () => [
-    {
-      Node: "node1",
-      Items: [
-        {
-          Code: "cluster-quorum",
-          Reason: "cluster-quorum/test",
-          Args: {},
-          Subject: "",
-          Check: "etcd",
-          Level: ++runs < 3 ? "problem" : "ok",
-          Found: `run ${runs}`,
-          Advice: "",
-        } as const,
-      ],
-    },
-  ];
-  return withWatch({ clusterDoctor }, async ({ shows, clock }) => {
-    await shows("problems", /run 2/, 5000);
-    await clock.until("the interval doubles", () => clock.hasSleep(4000), 5000);
-    await shows("problems", none, 5000, 4000);
-    await clock.until("the interval resets", () => clock.hasSleep(60_000), 5000);
-    assert.equal(runs, 3);
-  });
-});
-
 test("shows warnings on the map for incomplete data", () =>
   withWatch(
-    { clusterDoctor: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
+    { clusterContainers: async () => [{ Node: "node2", Items: [], Failure: "it is away" }] },
     async ({ change, shows }) => {
       change("node", { flows: sampleCluster({ replicas: 23 }).flows });
-      await shows("gaps", /cannot load checks from node2: it is away.*grouped by service/);
+      await shows("gaps", /cannot load containers from node2: it is away.*grouped by service/);
     },
   ));
 
-test("runs the checks early when a container is restarting", () => {
-  let findings: Finding[] = [];
-  const clusterDoctor = async () => [{ Node: "node2", Items: findings }];
-  return withWatch({ clusterDoctor }, async ({ watch, change, shows }) => {
+test("reads the problems again when a container changes", () => {
+  let listed = [];
+  return withWatch({ problems: async () => listed }, async ({ watch, change, shows }) => {
     await watch.untilComplete();
-    findings = [findingOf("container/crash-loop", "db", {}, ["problem", "keeps restarting"])];
-    change("container", {
-      containers: [{ Node: "node2", Items: [{ ...sampleSummary, State: "restarting" }] }],
-    });
-    await shows("problems", /container:db@node2/, 5000);
+    listed = [sampleProblem("container/crash-loop", "db", { Nodes: ["node2"] })];
+    change("container");
+    await shows("problems", /container:db@node2/);
   });
 });
+
+test("raises no alarm for pings that were sent while a node was down", () =>
+  withWatch(
+    {
+      pingNodes: async () => [
+        { From: "node1", To: "node3", Problems: [{ Code: "no-response", Message: "silent" }] },
+      ],
+    },
+    async ({ watch }) => {
+      await watch.untilComplete();
+      assert.deepEqual([watch.snapshot().pings.length, watch.snapshot().problems], [1, []]);
+    },
+  ));
 
 test("starts pinging other nodes once the host joins a cluster as a worker", () => {
   let error = new WeftError("NOT_IN_CLUSTER", "no");

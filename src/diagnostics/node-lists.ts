@@ -1,8 +1,0 @@
-import type { NodeList } from "../api/index.ts";
-import type { NodeResponse } from "../cluster/index.ts";
-import { compact } from "../core/index.ts";
-
-/** Converts a node's response to its part of a cluster-wide listing. */
-export function listOf<Item>({ hostname, items, failure }: NodeResponse<Item>): NodeList<Item> {
-  return { Node: hostname, Items: [...items], ...compact({ Failure: failure }) };
-}
