@@ -31,6 +31,8 @@ const answers: Readonly<Record<string, string>> = {
   "t_shop db:5432": "^ok: ",
 
   t_upstream: 'host not found in upstream "shpo',
+  t_bound: "^no-listener: t_waiter\\S+ failed to connect to bound:6379 .* listens on 127.0.0.1:6379 only",
+  t_label: "listens on 8000, (but Traefik connects to port|not on) 80",
   t_variable: "keeps logging an error .* no resolver defined to resolve shop.* HTTP 502",
   t_password: "keeps logging an error .* password authentication failed.* HTTP 500",
   "t_password postgres://db": `${recurring} .* password authentication failed`,
@@ -47,7 +49,8 @@ const answers: Readonly<Record<string, string>> = {
   t_locked: "^not-accepting: .* connections to t_db\\S+ that have waited over 15 s",
   t_silent: "^http: (?!.*(password|missing)).* HTTP 500",
   t_local: "^no-listener: .* (localhost|127.0.0.1:8000) only",
-  t_crash: "^no-task: .* exited with code 1.* SECRET_KEY is not set",
+  t_crash: "^no-task: Service t_crash keeps restarting.* exited with code 1.* SECRET_KEY is not set",
+  "t_shop crash:8000": "keeps restarting.* SECRET_KEY is not set",
   t_hosts: "^http: .* requests for hosts.example.org with HTTP 400",
   t_loop: "^http: .* redirects to itself",
   t_entry: "^http: t_traefik has no route for http://entry.example.org/",
