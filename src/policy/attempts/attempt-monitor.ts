@@ -27,6 +27,7 @@ import {
   retentionMs,
   withHandshakes,
 } from "./dial-log.ts";
+import { isOverdue, overdueMs } from "./overdue.ts";
 import { type Destination, SynCounters } from "./syn-counters.ts";
 import { failedBetween, readTcpTotals, type TcpTotals } from "./tcp-totals.ts";
 
@@ -73,8 +74,6 @@ interface StoppedContainer extends Pick<ContainerAttempts, "container" | "failed
 const pollMs = 10_000;
 /** How long a new container is watched. */
 const startupWatchMs = 15_000;
-/** How long a request must go without a response to count as awaited. */
-const overdueMs = 3000;
 /** How long a resolver may take to get through its search domains. A newer failed lookup may still succeed. */
 const searchMs = 1000;
 /**
@@ -206,10 +205,9 @@ export class AttemptMonitor {
     const pooled = this.#kernel
       .listSockets(one.netns)
       .filter(({ sent, port }) => sent > 0 && port >= minEphemeralPort)
-      .flatMap(({ peer: address, peerPort: port, sinceSentMs, sinceReceivedMs, receivedBytes }) => {
-        // A server that has never sent anything may only collect logs or metrics.
-        const isAwaited = sinceSentMs > overdueMs && sinceSentMs <= sinceReceivedMs && receivedBytes > 0;
-        if (isAwaited && withinMs > overdueMs) return { address, port, awaitedMs: sinceSentMs };
+      .flatMap((socket) => {
+        const { peer: address, peerPort: port, sinceSentMs } = socket;
+        if (isOverdue(socket) && withinMs > overdueMs) return { address, port, awaitedMs: sinceSentMs };
         return sinceSentMs < withinMs ? { address, port } : [];
       });
     return [...one.log.filter(({ acceptedAt = since }) => acceptedAt > since), ...pooled];
