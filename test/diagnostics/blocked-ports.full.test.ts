@@ -20,6 +20,7 @@ labTest("reports the node pair, direction and port of blocked traffic", async ({
     ["tcp dport 7946", "7946/tcp from node2 to node3 is blocked"],
   ] as const) {
     await whileDropping(three, `ip saddr 198.18.0.2 ${match}`, async () => {
+      await one.weft("node", "ping"); // instead of waiting for the next round of probes
       const { status, stdout } = await one.weft("status");
       assert.equal(status, 1);
       assert.deepEqual(stdout.match(/^PROBLEM .*/gm), [`PROBLEM  cluster: probes: ${lost}`]);

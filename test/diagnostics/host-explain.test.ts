@@ -41,6 +41,7 @@ async function threeHosts() {
       clock,
       random: cluster.random,
       host,
+      problems: async () => [],
       bundle: { info: () => ({ Name: name, Token: "canary" }) },
       prober: { losses: () => losses },
       events: new EventLog(clock, name),

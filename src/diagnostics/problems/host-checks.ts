@@ -45,8 +45,8 @@ export class HostChecks {
     return [
       ...(await this.#examineHost()),
       ...(await this.#findDrift()),
-      ...(await knownFindings({ ...this.#init, diskUsers: () => this.#init.diskUsers(0) }, () => health)),
       ...(await this.managed()),
+      ...(await knownFindings({ ...this.#init, diskUsers: () => this.#init.diskUsers(0) }, () => health)),
     ];
   }
 

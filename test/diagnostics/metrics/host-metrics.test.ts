@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
-import { DaemonMetrics, diagnose, hostMetrics } from "../../../src/diagnostics/index.ts";
+import { knownFindings } from "../../../src/diagnostics/doctor/known-findings.ts";
+import { DaemonMetrics, hostMetrics } from "../../../src/diagnostics/index.ts";
 import { sampleCapacity } from "../../api/fake-service.ts";
 import { containerTest, withCommand } from "../../containers/container-fixture.ts";
 import { testJobs } from "../../core/job-fixture.ts";
@@ -32,18 +33,19 @@ containerTest("metrics and doctor report a job while it is failing", async ({ wo
   ]);
   const daemon = {
     controller,
-    dns: [],
+    registry,
+    jobs,
+    node: {},
+    prober: { losses: () => [] },
+    attempts: { failing: async () => [] },
+    clock: { now: () => 0 },
+    health: { statusOf: () => undefined },
     diskUsers: async () => [],
-    capacity: Promise.resolve({ ...sampleCapacity, Disks: [fullDisk] }),
-    cluster: Promise.resolve(undefined),
-    traffic: Promise.resolve([]),
-    names: Promise.resolve([]),
-    containers: Promise.resolve([]),
-    engines: Promise.resolve([]),
-    jobs: jobs.failing(),
+    capacity: async () => ({ ...sampleCapacity, Disks: [fullDisk] }),
+    engines: async () => [],
   };
   controller.connectionLimit.offenders = () => ["container web"];
-  const findings = await diagnose(world.bare.facts, daemon);
+  const findings = await knownFindings(daemon, async () => undefined);
   assert.equal(findings.find(({ Check }) => Check === "connection limit")?.Level, "warning");
   assert.ok(findings.some(({ Reason }) => Reason === "disk/low-space"));
   const finding = findings.find(({ Check }) => Check === "cluster: keys");
