@@ -29,6 +29,11 @@ const finding = defineFindings({
     `${a.container} keeps logging an error (at least ${a.count} times, the last ${agoText(a.sinceMs)}): "${a.line}".`,
     a.advice,
   ],
+  "trace/http/redirect-loop": (a: LogLine & { sinceMs: number }) => [
+    "problem",
+    `${a.container} keeps redirecting clients in a loop, the last time ${agoText(a.sinceMs)}: "${a.line}".`,
+    "If a proxy terminates TLS, have it send X-Forwarded-Proto, and have the application trust that header.",
+  ],
   "trace/last-line": (a: LogLine) => ["note", `Last log line of ${a.container}: "${a.line}".`],
   "trace/previous-owner": (a: { container: string; address: string; sinceMs: number; target: string }) => [
     "note",
@@ -188,17 +193,21 @@ export function errorFinding(
 export function recurringFindings(
   state: LocatedState,
   service: string | undefined,
-  isWanted: (line: string) => boolean = () => true,
+  isWanted: (line: string, kind: LoggedError["kind"]) => boolean = () => true,
 ): readonly Finding[] {
   const { container, engine, hostname } = state;
   const advice = service
     ? `See \`weft service logs ${service}\`.`
     : `See \`${engine} logs ${container}\` on ${hostname}.`;
   return recurringErrors(state)
-    .filter(({ text }) => isWanted(text))
+    .filter(({ text, kind }) => isWanted(text, kind))
     .map(({ text: line, kind, agesMs }) => {
       const facts = { container, line, kind, count: agesMs.length, sinceMs: agesMs[0] ?? 0, advice };
-      return finding("trace/app-failing/recurring-error", container, facts);
+      return finding(
+        kind === "loop" ? "trace/http/redirect-loop" : "trace/app-failing/recurring-error",
+        container,
+        facts,
+      );
     });
 }
 

@@ -21,6 +21,8 @@ const noErrors = /\b(0|no|without) (error|fail\w+)\b|\w+["']?[:=] ?(null|None|fa
 const requestLine = /\b((?:GET|HEAD|POST|PUT|PATCH|DELETE) \/\S*)(?: HTTP\/[\d.]+)?"? ([1-5]\d\d)\b/;
 /** Health checks and weft's own requests say nothing about what users get. */
 const ownRequest = /^(127\.0\.0\.1|::1) |weft-trace/;
+/** Browsers follow about 20 redirects, one right after the other. */
+const loop = { redirects: 5, withinMs: 2000 } as const;
 /** How many of the latest lines are searched for requests. */
 const recentLines = 200;
 
@@ -43,13 +45,14 @@ export function excerptOf(
     .filter(({ text }) => /\w/.test(text));
   const messages = plain.filter(({ text }) => !/^(\s|Node\.js v\d)/.test(text));
   const quote = (text: string) => text.trim().slice(0, maxLineLength);
+  const loops = redirectLoops(messages);
   // Python names an exception after its stack trace, in whatever words.
   const errors = messages.filter(
-    ({ text }, at) => isError(text) || messages[at - 1]?.text.startsWith("Traceback ("),
+    ({ text }, at) => isError(text) || loops.has(text) || messages[at - 1]?.text.startsWith("Traceback ("),
   );
   const rejected = rejectedRequests(messages.slice(-recentLines).map(({ text }) => text));
   const kindOf = (text: string) => {
-    if (requestLine.test(text)) return "status";
+    if (requestLine.test(text)) return loops.has(text) ? "loop" : "status";
     return rejected.some((request) => text.includes(`${request} `)) ? "rejection" : "message";
   };
   const groups = new Map<string, LoggedError>();
@@ -70,6 +73,25 @@ export function excerptOf(
   );
   const last = messages.at(-1) ?? plain.at(-1);
   return { lastLogLine: last && quote(last.text), errors: all.slice(0, logLimits.errors) };
+}
+
+/** Returns the lines of an access log that end a quick run of redirects for one request, with no other request between them. */
+function redirectLoops(
+  lines: readonly { readonly Time: string; readonly text: string }[],
+): ReadonlySet<string> {
+  const requests = lines.flatMap(({ Time, text }) => {
+    const [, request, status = ""] = requestLine.exec(text) ?? [];
+    if (request === undefined || ownRequest.test(text)) return [];
+    return { text, request, isRedirect: /^30[12378]$/.test(status), at: Date.parse(Time) };
+  });
+  const ends = requests.filter((last, at) => {
+    const run = requests.slice(Math.max(0, at + 1 - loop.redirects), at + 1);
+    const repeats = run.filter(
+      (one) => one.isRedirect && one.request === last.request && last.at - one.at <= loop.withinMs,
+    );
+    return repeats.length === loop.redirects;
+  });
+  return new Set(ends.map(({ text }) => text));
 }
 
 /** Returns the requests, such as `GET /favicon.ico`, that an access log shows to be rejected while others succeed. */

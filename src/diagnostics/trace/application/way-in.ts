@@ -2,6 +2,7 @@
 // firewall, and the services in front of it.
 
 import { defineFindings, type ServiceSpec, type TraceRequest } from "../../../api/index.ts";
+import { stackLabel } from "../../../core/index.ts";
 import { blockedNote } from "../../../network/cnm/index.ts";
 import { blockedPortsRpc, isTraefik } from "../../../services/index.ts";
 import { causeOf, type Diagnosis } from "../diagnosis.ts";
@@ -12,7 +13,7 @@ import { targetRequest, traceTarget } from "./attempts.ts";
 import { describe } from "./dead-end.ts";
 import { type LocatedState, recurringFindings } from "./dead-end-findings.ts";
 import { connect, localhost } from "./hang-up.ts";
-import { routesOf } from "./http-target.ts";
+import { httpTargetOf, routesOf } from "./http-target.ts";
 import { mentionsServer } from "./log-errors.ts";
 import type { PortCheck } from "./replicas.ts";
 import { checkRoute } from "./traefik-route.ts";
@@ -46,9 +47,21 @@ export async function checkWayIn(
   // A database's clients have errors of their own making, but a proxy names its backend in a URL.
   const isAbout = (line: string) =>
     response ? mentionsServer(line, names, addresses) : addresses.some((one) => line.includes(`//${one}:`));
-  const complaints = fronts.flatMap(({ state, service } = { state: undefined }) =>
-    state ? recurringFindings(state, service?.name, isAbout) : [],
-  );
+  // A stack's web server also turns requests away without naming its backend, such as uploads that are too large.
+  const others = deps.controller.services().filter(({ name }) => name !== spec.Name);
+  const namesNobody = (line: string) =>
+    !line.includes("//") && !others.some((one) => mentionsServer(line, [one.name, ...one.aliases], one.vips));
+  const complaints = fronts.flatMap(({ state, service } = { state: undefined }, at) => {
+    const front = specs[at];
+    if (state === undefined || front === undefined) return [];
+    const isOwn =
+      response !== undefined && isOwnFront(spec, front) && httpTargetOf(state, front) !== undefined;
+    return recurringFindings(
+      state,
+      service?.name,
+      (line, kind) => isAbout(line) || (isOwn && (kind === "loop" || namesNobody(line))),
+    );
+  });
   const [route] = routesOf(spec);
   if (route === undefined || response === undefined) return [published, { findings: complaints }];
   const proxies = fronts
@@ -87,4 +100,11 @@ function frontServices(deps: TraceDeps, { Name, Container }: ServiceSpec): reado
     .filter((one) => one.Container.Networks.some(({ Network }) => networks.includes(Network)))
     .sort((a, b) => Number(isTraefik(b)) - Number(isTraefik(a)))
     .slice(0, maxFronts);
+}
+
+/** Whether `front` is in the stack of an application that has no other way in. */
+function isOwnFront(app: ServiceSpec, front: ServiceSpec): boolean {
+  const stack = app.Labels[stackLabel];
+  const hasOtherWayIn = app.Ports.length > 0 || routesOf(app).length > 0;
+  return stack !== undefined && front.Labels[stackLabel] === stack && !hasOtherWayIn && !isTraefik(front);
 }

@@ -17,9 +17,9 @@ const LoggedError = z.object({
   text: StatusMessage,
   /**
    * A `status` is from an access log, and shows that a request failed but not why. A `rejection` is about a request that
-   * got 401, 403 or 404 from a server that serves others.
+   * got 401, 403 or 404 from a server that serves others. A `loop` is the last of a run of redirects.
    */
-  kind: z.enum(["message", "status", "rejection"]),
+  kind: z.enum(["message", "status", "rejection", "loop"]),
   agesMs: listOf(Count, logLimits.occurrences),
 });
 export type LoggedError = z.infer<typeof LoggedError>;

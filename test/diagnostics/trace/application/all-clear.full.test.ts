@@ -15,7 +15,7 @@ import {
   redisImage,
   traefikImage,
 } from "../../../support/peers/debian-images.ts";
-import { appFiles, ordinaryStack } from "./ordinary-apps.ts";
+import { appFiles, ordinaryStacks } from "./ordinary-apps.ts";
 
 const labTest = clusterTests();
 
@@ -55,6 +55,8 @@ const answers: Readonly<Record<string, string>> = {
   t_loop: "^http: .* redirects to itself",
   t_entry: "^http: t_traefik has no route for http://entry.example.org/",
   t_plain: `${recurring} .* SSL_do_handshake`,
+  upload_app: `${recurring} .* too large body`,
+  circle_app: "^http: .* keeps redirecting clients in a loop",
   "http://node1:8091/": "^ok: ",
   "http://t_password:8000/": "password authentication failed",
   "http://node1:8092/": "SSL_do_handshake.* 502",
@@ -66,17 +68,19 @@ labTest("gives no false all-clear, and no false alarm", (fixture) =>
     const request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=app -keyout -";
     const pem = execFileSync("openssl", request.split(" "), { encoding: "utf8", stdio: "pipe" });
     const python = debianImage(["python3", "python3-psycopg2", "python3-redis"], appFiles(pem), {});
-    const stack = ordinaryStack({
+    const stacks = ordinaryStacks({
       python: await registry.push("python:1", python),
       nginx: await registry.push("nginx:1", nginxImage()),
       postgres: await registry.push("postgres:1", postgresImage()),
       redis: await registry.push("redis:1", redisImage()),
       traefik: await registry.push("traefik:1", traefikImage()),
     });
-    writeFileSync(join(dir, "stack.yaml"), JSON.stringify(stack));
-    await weft("stack deploy -d -c stack.yaml --with-registry-auth --discovery-socket t".split(" "));
+    for (const [name, stack] of Object.entries(stacks)) {
+      writeFileSync(join(dir, "stack.yaml"), JSON.stringify(stack));
+      await weft(`stack deploy -d -c stack.yaml --with-registry-auth --discovery-socket ${name}`.split(" "));
+    }
     const broken = ["upstream", "crash", "label", "local"];
-    for (const name of Object.keys(stack.services).filter((name) => !broken.includes(name)))
+    for (const name of Object.keys(stacks.t.services).filter((name) => !broken.includes(name)))
       await until(`${name} is running`, async () => {
         await delay(200);
         const { Running, Desired } = await one.client.service(`t_${name}`);

@@ -130,3 +130,28 @@ test("recognizes a server's message in its client's log", () => {
   assert.ok(sharesMessage('error: password authentication failed for user "app"', server));
   assert.ok(!sharesMessage("Error: authentication failed", server));
 });
+
+test("takes a quick run of redirects for one request as a loop, but no other redirects", () => {
+  const entry = (path, status) => `10.0.0.1 - - "GET ${path} HTTP/1.1" ${status} 0`;
+  const kindsOf = (visit) =>
+    recurringErrors({ ...excerptOf([40, 20, 1].flatMap(visit), now), sinceProbesMs: [] }).map(
+      ({ kind }) => kind,
+    );
+  const times = (count, ...entries) => Array(count).fill(entries).flat();
+  assert.deepEqual(
+    kindsOf((ago) => linesAt(ago, ...times(20, entry("/", 301)))),
+    ["loop"],
+  );
+  assert.deepEqual(
+    kindsOf((ago) => linesAt(ago, ...times(20, entry("/", 302), entry("/login", 200)))),
+    [],
+  );
+  assert.deepEqual(
+    kindsOf((ago) => linesAt(ago, ...times(20, entry("/", 304)))),
+    [],
+  );
+  assert.deepEqual(
+    kindsOf((ago) => [12, 9, 6, 3, 0].flatMap((more) => linesAt(ago + more, entry("/", 301)))),
+    [],
+  );
+});

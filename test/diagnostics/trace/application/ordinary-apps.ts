@@ -62,8 +62,8 @@ const visitor = `
 
 export type Images = Readonly<Record<"python" | "nginx" | "postgres" | "redis" | "traefik", string>>;
 
-/** Returns the Compose file. */
-export function ordinaryStack(images: Images) {
+/** Returns the Compose files, by stack name. */
+export function ordinaryStacks(images: Images) {
   const on = (constraint: string, more = {}) => ({ placement: { constraints: [constraint] }, ...more });
   const base = { stop_grace_period: "0s", deploy: on("node.hostname==node1") };
   const db = (password: string, user = "postgres", host = "db") =>
@@ -185,5 +185,21 @@ export function ordinaryStack(images: Images) {
       ports: ["8092:80"],
     }),
   };
-  return { services };
+  // These fail in their stack's own web server, whose log doesn't name the application.
+  const behind = (server: string, port: number, request: string) => ({
+    services: {
+      app: app("ok"),
+      web: nginx(`access_log /dev/stdout; ${server}`, { ports: [`${port}:80`] }),
+      visitor: node(`setInterval(() => fetch("http://web/", ${request}).catch(() => {}), 2000)`),
+    },
+  });
+  return {
+    t: { services },
+    upload: behind(
+      "location / { proxy_pass http://app:8000; }",
+      8093,
+      '{ method: "POST", body: "x".repeat(2e6) }',
+    ),
+    circle: behind("return 301 /;", 8094, "{}"),
+  };
 }
