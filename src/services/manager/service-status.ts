@@ -232,7 +232,7 @@ function statusOfService(
   ];
   const unknown = running.filter(isUnknown).length;
   const slots = [...index.slotsOf(service.id).values()];
-  const crashLoops = slots.flatMap((slot) => crashLoopOf(service, slot, now) ?? []);
+  const crashLoops = slots.flatMap((slot) => crashLoopOf(slot, now) ?? []);
   return {
     ...service,
     virtuals,

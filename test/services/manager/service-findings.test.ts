@@ -120,6 +120,17 @@ test("a new version ends a crash loop", async () => {
   assert.equal(reasonsIn(world), "");
 });
 
+test("a crash loop lasts while the version that should fix it doesn't come up", async () => {
+  const world = await worldOf(1);
+  await world.put({});
+  await keepEnding(world, 20_000);
+  const [{ id }] = world.nodes;
+  world.statuses.set(id, { state: "ready", code: "ready", reason: "" }); // its agent starts nothing
+  await world.put({ Container: { Command: { Args: ["fixed"] } } });
+  await world.run(20_000);
+  assert.match(reasonsIn(world), /crash-loop/);
+});
+
 const socket = { Type: "bind", Source: "/run/weft/discovery/docker.sock", Target: "/var/run/docker.sock" };
 const proxy = {
   Name: "traefik",
