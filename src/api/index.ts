@@ -80,6 +80,7 @@ export {
   type RolloutState,
   rolloutState,
   runFinding,
+  runText,
   scarceResource,
   scheduleFindings,
   serviceModes,

@@ -92,7 +92,12 @@ export type LocatedState = ContainerState & { readonly node: Id; readonly hostna
 
 /** A container, or a service and the task that best explains its state. */
 export interface Subject {
-  readonly service?: { readonly name: string; readonly problem: string | undefined };
+  /** `hasCompleted` is set for a job that isn't running, and whose last task succeeded. */
+  readonly service?: {
+    readonly name: string;
+    readonly problem: string | undefined;
+    readonly hasCompleted?: boolean;
+  };
   readonly state: LocatedState | undefined;
 }
 

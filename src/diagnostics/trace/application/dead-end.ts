@@ -1,7 +1,14 @@
 // A packet trace ends where the packet did. This step adds what weft knows about that place: whether the
 // destination is running, what it last said, and who else might be the intended server.
 
-import type { Finding, Problem, TraceCause } from "../../../api/index.ts";
+import {
+  type Finding,
+  isJob,
+  type Problem,
+  runText,
+  type TraceCause,
+  unresolvedRun,
+} from "../../../api/index.ts";
 import { type Id, type IpAddress, isLoopback } from "../../../core/index.ts";
 import { Services } from "../../../services/index.ts";
 import { causeOf, type Diagnosis } from "../diagnosis.ts";
@@ -133,13 +140,20 @@ export async function describe(
   );
   const state = states.find((one) => one.status === "running") ?? states[0];
   if (status === undefined) return state && { state };
-  const isPending = status.running === 0 && newest !== undefined;
-  const progress = isPending ? `task ${newest.name} is ${newest.status.state}` : undefined;
+  const run = status.runs && unresolvedRun(status.runs);
+  const lastResult = run?.Result === "failed" ? runText(run) : undefined;
+  const isIdle = isJob(status.spec) && status.running === 0;
+  const hasCompleted = isIdle && newest?.status.state === "complete";
+  const isPending = status.running === 0 && newest !== undefined && !hasCompleted;
+  const progress = isPending ? (lastResult ?? `task ${newest.name} is ${newest.status.state}`) : undefined;
   const problem =
     status.spec.Replicas === 0 && status.desired === 0
       ? `service ${name} is scaled to 0 replicas`
       : (status.problems[0]?.message ?? progress);
-  return { service: { name, problem }, state: status.desired === 0 ? undefined : state };
+  return {
+    service: { name, problem, hasCompleted },
+    state: status.desired === 0 && !isIdle ? undefined : state,
+  };
 }
 
 /** Describes a service by the task that crashed last, if `problems` say that it keeps crashing. */

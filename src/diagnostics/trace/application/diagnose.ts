@@ -20,6 +20,10 @@ import { routesOf } from "./http-target.ts";
 import { mentionsServer, recurringErrors, sharesMessage } from "./log-errors.ts";
 
 const finding = defineFindings({
+  "trace/job-completed": (a: { name: string }) => [
+    "ok",
+    `Job ${a.name} is not running, so it has no connections to check. Its last task completed.`,
+  ],
   "trace/missed-attempt": (a: { from: string }) => [
     "note",
     `But ${a.from} recently failed to open a connection, before weft was recording where they went.`,
@@ -67,8 +71,9 @@ async function investigate(deps: TraceDeps, request: TraceRequest): Promise<read
       await explainOwnProblem(deps, subject?.state?.status === "running" ? undefined : subject),
       ...listed.map((problem) => ({ findings: [problem] })),
     ];
-    if (!diagnoses.some(causeOf)) throw error;
-    return diagnoses;
+    if (diagnoses.some(causeOf)) return diagnoses;
+    if (To !== undefined || !subject?.service?.hasCompleted) throw error;
+    return [{ findings: [finding("trace/job-completed", name, { name })] }, ...diagnoses];
   }
 }
 

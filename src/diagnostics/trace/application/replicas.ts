@@ -14,7 +14,7 @@ import { targetRequest, traceTarget } from "./attempts.ts";
 import type { Replica } from "./dead-end.ts";
 import { followRequest } from "./follow-request.ts";
 import { connect, hangUpFinding } from "./hang-up.ts";
-import { type HttpTarget, httpLabel, httpTargetOf, isHttpPort } from "./http-target.ts";
+import { type HttpTarget, httpLabel, httpTargetOf, isHttpPort, routesOf } from "./http-target.ts";
 
 /** A GET that worked. `hasTls` is whether it took TLS, expected or not. */
 export type Response = HttpTarget & { readonly http: HttpOutcome; readonly hasTls: boolean };
@@ -42,6 +42,11 @@ const finding = defineFindings({
     `${a.container} responds to requests for ${a.host} with ${statusText(a.status)}.`,
     `Check that the application accepts the host name ${a.host}, and plain HTTP from its proxy.`,
   ],
+  "trace/no-listener/routed": (a: { container: string }) => [
+    "problem",
+    `${a.container} has a Traefik route, but listens on no port.`,
+    `It may still be starting, or be stuck. See \`weft service logs ${a.container}\`.`,
+  ],
   "trace/no-listener/loopback": (a: { container: string; port: number; isMeant: boolean }) => [
     a.isMeant ? "problem" : "warning",
     `${a.container} listens on port ${a.port} of localhost only, where no other container can reach it.`,
@@ -56,27 +61,11 @@ export async function checkReplica(
   spec: ServiceSpec | undefined,
   request: TraceRequest,
 ): Promise<readonly PortCheck[]> {
-  const { container, ports } = replica.state;
+  const { ports } = replica.state;
   const open = ports.flatMap(({ port, address }) => (address === undefined ? [] : { port, address }));
   const target = httpTargetOf(replica.state, spec);
-  const [hidden] = open.length === 0 ? ports : [];
-  if (hidden !== undefined) {
-    // A worker may keep a debugging port to itself, but a port that is exposed or serves HTTP is meant for others.
-    const ofImage = taskOf(deps, container)?.status.listeners?.image ?? [];
-    const exposed = [...ofImage, ...firstTcpPorts(spec?.Container.ExposedPorts)];
-    const meant = ports.find(
-      ({ port }) => exposed.includes(port) || (isHttpPort(port) && replica.state.httpLabel !== "none"),
-    );
-    const { port } = meant ?? hidden;
-    return [
-      {
-        port,
-        findings: [
-          finding("trace/no-listener/loopback", container, { container, port, isMeant: meant !== undefined }),
-        ],
-      },
-    ];
-  }
+  const unserved = unservedPort(deps, replica, spec, target);
+  if (unserved !== undefined) return [unserved];
   const [address] = replica.state.addresses;
   const web =
     target && (open.find(({ port }) => port === target.port) ?? (address && { address, port: target.port }));
@@ -85,6 +74,31 @@ export async function checkReplica(
     ...(web ? [checkRequest(deps, replica, web, target, request)] : []),
     ...others.map((one) => checkConnection(deps, replica, one, request)),
   ]);
+}
+
+/** Reports a replica that doesn't listen where its clients connect, which no request could show. */
+function unservedPort(
+  deps: TraceDeps,
+  { state: { container, ports, httpLabel: label } }: Replica,
+  spec: ServiceSpec | undefined,
+  target: HttpTarget | undefined,
+): PortCheck | undefined {
+  if (ports.length === 0 && target === undefined && label !== "none" && routesOf(spec).length > 0)
+    return { port: 0, findings: [finding("trace/no-listener/routed", container, { container })] };
+  // A worker may keep a debugging port to itself, but a port that is exposed, or its only one for HTTP, is meant for others.
+  const hidden = ports.filter(({ address }) => address === undefined).map(({ port }) => port);
+  const ofImage = taskOf(deps, container)?.status.listeners?.image ?? [];
+  const exposed = [
+    ...(hidden.length === ports.length ? ofImage : []),
+    ...firstTcpPorts(spec?.Container.ExposedPorts),
+  ];
+  const meant = hidden.find(
+    (port) => exposed.includes(port) || (isHttpPort(port) && target === undefined && label !== "none"),
+  );
+  const port = meant ?? (hidden.length === ports.length ? hidden[0] : undefined);
+  if (port === undefined) return undefined;
+  const facts = { container, port, isMeant: meant !== undefined };
+  return { port, findings: [finding("trace/no-listener/loopback", container, facts)] };
 }
 
 /** Sums up the ports that passed, over all `total` replicas. */

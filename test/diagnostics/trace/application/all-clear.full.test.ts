@@ -49,6 +49,9 @@ const answers: Readonly<Record<string, string>> = {
   t_locked: "^not-accepting: .* connections to t_db\\S+ that have waited over 15 s",
   t_silent: "^http: (?!.*(password|missing)).* HTTP 500",
   t_local: "^no-listener: .* (localhost|127.0.0.1:8000) only",
+  t_metered: "^no-listener: .* port 3000 of localhost only",
+  t_migrating: "^no-(listener|task): ",
+  t_done: "^ok: Job t_done is not running",
   t_crash: "^no-task: Service t_crash keeps restarting.* exited with code 1.* SECRET_KEY is not set",
   "t_shop crash:8000": "keeps restarting.* SECRET_KEY is not set",
   t_hosts: "^http: .* requests for hosts.example.org with HTTP 400",
@@ -79,7 +82,7 @@ labTest("gives no false all-clear, and no false alarm", (fixture) =>
       writeFileSync(join(dir, "stack.yaml"), JSON.stringify(stack));
       await weft(`stack deploy -d -c stack.yaml --with-registry-auth --discovery-socket ${name}`.split(" "));
     }
-    const broken = ["upstream", "crash", "label", "local"];
+    const broken = ["upstream", "crash", "label", "local", "migrating", "done"];
     for (const name of Object.keys(stacks.t.services).filter((name) => !broken.includes(name)))
       await until(`${name} is running`, async () => {
         await delay(200);
