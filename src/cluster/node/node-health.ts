@@ -21,7 +21,7 @@ export interface NodeHealth {
   /** Hostnames of the nodes that gossip cannot reach. */
   readonly silent: readonly string[];
   /** Nodes that are not ready or have a warning. A worker only knows about itself. */
-  readonly unready: readonly (NodeStatus & { readonly hostname: string })[];
+  readonly unready: readonly (NodeStatus & { readonly hostname: string; readonly isDrained?: boolean })[];
   /** The nodes whose upgrade deploys are waiting for. */
   readonly toUpgrade: readonly string[];
   /** Whether this manager serves nothing until the others are upgraded. `quorum` and `unready` then mean nothing. */

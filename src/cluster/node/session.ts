@@ -336,13 +336,17 @@ export class Session {
   }
 
   /** Returns the nodes that are not ready or have a warning. A worker only knows about itself. */
-  unready(): readonly (NodeStatus & { readonly hostname: string })[] {
+  unready(): readonly (NodeStatus & { readonly hostname: string; readonly isDrained?: boolean })[] {
     const { manager } = this.role;
     const { nodes, own } = this.records;
     const all =
       manager === undefined
         ? []
-        : nodes.map((node) => ({ hostname: uniqueNameOf(node), ...manager.statusOf(node.id) }));
+        : nodes.map((node) => ({
+            hostname: uniqueNameOf(node),
+            ...(node.availability === "drain" && { isDrained: true }),
+            ...manager.statusOf(node.id),
+          }));
     const reason = notReadyReasonOf(this.#condition(this.follower.streamDownMs));
     if (manager === undefined && own !== undefined && reason !== "")
       return [{ hostname: own.hostname, ...nodeStatus("unready", reason) }];

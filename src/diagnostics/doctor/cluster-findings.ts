@@ -19,8 +19,13 @@ const nodeAdvice: Readonly<Record<NodeState, string>> = {
 
 const finding = defineFindings({
   "cluster-node-warning/reported": (a: { message: string }) => ["problem", a.message, nodeAdvice.ready],
-  "cluster-node-state/not-ready": (a: { state: NodeState; code: string; message: string }) => [
-    a.state === "away" ? "warning" : "problem",
+  "cluster-node-state/not-ready": (a: {
+    state: NodeState;
+    code: string;
+    message: string;
+    isPlanned: boolean;
+  }) => [
+    a.isPlanned ? "warning" : "problem",
     `node is ${a.state} and not accepting tasks: ${a.message}`,
     nodeAdvice[a.state],
   ],
@@ -94,7 +99,14 @@ export function clusterFindings({
 }
 
 /** Reports a node that is not ready, or is ready but has a warning. */
-function nodeFinding({ hostname, state, code, reason: message }: NodeHealth["unready"][number]): Finding {
+function nodeFinding({
+  hostname,
+  state,
+  code,
+  isDrained,
+  reason: message,
+}: NodeHealth["unready"][number]): Finding {
   if (state === "ready") return finding("cluster-node-warning/reported", hostname, { message });
-  return finding("cluster-node-state/not-ready", hostname, { state, code, message });
+  const isPlanned = state === "away" || (code === "shutdown" && isDrained === true);
+  return finding("cluster-node-state/not-ready", hostname, { state, code, message, isPlanned });
 }

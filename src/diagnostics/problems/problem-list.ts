@@ -32,21 +32,21 @@ export function problemList(
   return worstFirst(withoutSymptoms(all)).map((one) => ({ ...one, Services: servicesOf(one) }));
 }
 
-/** Reports a node that is down, full or awaits an upgrade only once, and not also by what follows from that. */
+/** Reports a node that is absent, full or awaits an upgrade only once, and not also by what follows from that. */
 function withoutSymptoms(all: readonly Reported[]): readonly Reported[] {
   const states = new Map(
     all.filter(({ Code }) => Code === "cluster-node-state").map((one) => [one.Subject, one]),
   );
   const full = new Set(all.flatMap(({ Reason, Nodes }) => (Reason === "disk/low-space" ? Nodes : [])));
-  const isDown = (node: unknown) => states.get(String(node))?.Args.state === "down";
+  const isAbsent = (node: unknown) => (states.get(String(node))?.Args.state ?? "unready") !== "unready";
   return all.filter(({ Code, Subject, Args, Nodes }) => {
     switch (Code) {
       case "cluster-node-state":
         return Args.code !== "incompatible" && !(Args.state === "unready" && full.has(Subject));
       case "node-unchecked":
-        return !isDown(Args.node) && states.get(String(Args.node))?.Args.code !== "incompatible";
+        return !isAbsent(Args.node) && states.get(String(Args.node))?.Args.code !== "incompatible";
       case "cluster-reachability":
-        return ![Args.nodes].flat().every(isDown);
+        return ![Args.nodes].flat().every(isAbsent);
       case "job":
       case "cluster-job":
         return Args.code !== "DISK_FULL" || !Nodes.some((node) => full.has(node));

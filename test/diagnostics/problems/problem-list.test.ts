@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { findingOf } from "../../../src/api/index.ts";
+import { clusterFindings } from "../../../src/diagnostics/doctor/cluster-findings.ts";
 import { problemList, StartTimes } from "../../../src/diagnostics/problems/problem-list.ts";
 
 const finding = (reason, subject = "", args = {}, level = "problem") =>
@@ -35,6 +36,20 @@ test("reports a node that is down only once", () => {
       "node-unchecked/no-response  north",
     ],
   );
+});
+
+test("planned maintenance is only a warning", () => {
+  const health = { silent: [], paths: [], toUpgrade: [], needingSetup: [], wireguard: [], hiddenSubnets: [] };
+  const quorum = { voters: 1, needed: 1, silent: [], joining: [] };
+  const levelsOf = (status) => {
+    const unready = [{ hostname: "west", ...status }];
+    const own = on("east", ...clusterFindings({ ...health, quorum, unready, etcd: { members: [] } }));
+    return problemList(own, [{ ...on("west"), Failure: "no response" }]).map(({ Level }) => Level);
+  };
+  assert.deepEqual(levelsOf({ state: "away", code: "daemon-stopped" }), ["warning"]);
+  assert.deepEqual(levelsOf({ state: "down", code: "shutdown", isDrained: true }), ["warning"]);
+  assert.deepEqual(levelsOf({ state: "down", code: "shutdown" }), ["problem"]);
+  assert.deepEqual(levelsOf({ state: "down", code: "host-unreachable", isDrained: true }), ["problem"]);
 });
 
 test("reports a full disk only once", () => {
