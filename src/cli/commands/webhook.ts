@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import type { Webhook } from "../../api/index.ts";
 import type { CliContext } from "../framework/context.ts";
+import { UsageError } from "../messages/failures.ts";
 import { readPipedText } from "../options/user-file.ts";
 import { type Listing, type ListingOptions, printListing } from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
@@ -9,7 +10,7 @@ export function webhookCommand(command: Command, context: CliContext): void {
   command
     .command("add")
     .description("Post problems, all-clears, and failed deploys and jobs to a URL")
-    .argument("<name>", "Name")
+    .argument("<name>", "Name", checkName)
     .argument(
       "[url]",
       "URL. Omit it to enter it at a prompt or on stdin, which keeps it out of your shell's history",
@@ -35,7 +36,7 @@ export function webhookCommand(command: Command, context: CliContext): void {
   command
     .command("test")
     .description("Send a test message or a heartbeat")
-    .argument("<webhook...>", "Names")
+    .argument("<webhook...>", "Names", (name, names: readonly string[] = []) => [...names, checkName(name)])
     .action((names: readonly string[]) =>
       context.changeEach(names, (name) => context.client.testWebhook(name)),
     );
@@ -43,10 +44,16 @@ export function webhookCommand(command: Command, context: CliContext): void {
     .command("rm")
     .alias("remove")
     .description("Remove webhooks")
-    .argument("<webhook...>", "Names")
+    .argument("<webhook...>", "Names", (name, names: readonly string[] = []) => [...names, checkName(name)])
     .action((names: readonly string[]) =>
       context.changeEach(names, (name) => context.client.removeWebhook(name)),
     );
+}
+
+/** Other errors quote the name, which must not happen to a URL. */
+function checkName(name: string): string {
+  if (name.includes("/")) throw new UsageError("expected a webhook's name, such as chat, but got a URL");
+  return name;
 }
 
 function readUrl(context: CliContext): Promise<string> {

@@ -5,7 +5,7 @@ import type { StoreReader } from "../../core/store/index.ts";
 import { latestFailures } from "../../services/index.ts";
 import { handledOf } from "./incidents.ts";
 import { bodyOf } from "./message.ts";
-import { savedState, stateKey, stateTable, type WebhookRecord, webhookTable } from "./records.ts";
+import { failureOf, savedState, stateKey, stateTable, type WebhookRecord, webhookTable } from "./records.ts";
 import { send } from "./send.ts";
 
 const maxWebhooks = 10;
@@ -30,11 +30,11 @@ export class HostWebhooks implements WebhookOperations {
 
   async add({ Name: name, Url, Heartbeat: isHeartbeat }: WebhookCreate): Promise<void> {
     const { store, clock } = this.#node.manager;
-    const url = /\s/.test(Url) ? null : URL.parse(Url);
+    const url = /[^!-~]/.test(Url) ? null : URL.parse(Url);
     if (url === null || !["http:", "https:"].includes(url.protocol))
       throw new WeftError(
         "INVALID_REQUEST",
-        "invalid webhook URL: expected one that starts with https:// or http://, and has no spaces",
+        "invalid webhook URL: expected one that starts with https:// or http://, and has only ASCII characters and no spaces",
       );
     await store.transact((transaction) => {
       const names = webhookTable.keys(transaction);
@@ -48,7 +48,8 @@ export class HostWebhooks implements WebhookOperations {
           "INVALID_REQUEST",
           `cannot add webhook ${name}: a cluster can have ${maxWebhooks}`,
         );
-      webhookTable.put(transaction, name, { name, url: url.href, isHeartbeat, created: clock.now() });
+      const created = clock.now();
+      webhookTable.put(transaction, name, { name, url: url.href, isHeartbeat, created, reset: created });
       if (names.length > 0) return;
       const handled = handledOf(failuresIn(transaction, clock.now())); // earlier failures are no news
       stateTable.put(transaction, stateKey, { ...savedState(transaction), handled });
@@ -57,20 +58,21 @@ export class HostWebhooks implements WebhookOperations {
 
   list(): readonly Webhook[] {
     const { store } = this.#node.manager;
-    const { outbox, failures } = savedState(store);
-    return webhookTable.list(store).map(({ name, isHeartbeat, created }) => ({
-      Name: name,
-      Heartbeat: isHeartbeat,
-      Created: timeText(created),
-      Pending: outbox.filter(({ to }) => to.includes(name)).length,
-      ...compact({ Failure: failures.find(({ webhook }) => webhook === name)?.reason }),
+    const state = savedState(store);
+    return webhookTable.list(store).map((webhook) => ({
+      Name: webhook.name,
+      Heartbeat: webhook.isHeartbeat,
+      Created: timeText(webhook.created),
+      Pending: state.outbox.filter(({ to }) => to.includes(webhook.name)).length,
+      ...compact({ Failure: failureOf(state, webhook) }),
     }));
   }
 
   async test(name: string): Promise<void> {
     const { manager, nodeRpc } = this.#node;
     const { store, clock, random } = manager;
-    const { url, isHeartbeat } = findWebhook(store, name);
+    const webhook = findWebhook(store, name);
+    const { url, isHeartbeat } = webhook;
     const test = {
       id: shortId(newId(random)),
       event: "test",
@@ -85,6 +87,10 @@ export class HostWebhooks implements WebhookOperations {
     );
     if (failure !== undefined)
       throw new WeftError("WEBHOOK_FAILED", `webhook ${name} did not accept the test: ${failure.reason}`);
+    if (failureOf(savedState(store), webhook) === undefined) return;
+    await store.transact((transaction) =>
+      webhookTable.put(transaction, name, { ...findWebhook(transaction, name), reset: clock.now() }),
+    );
   }
 
   async remove(name: string): Promise<void> {

@@ -69,11 +69,9 @@ export function advance(
   const isMature = ({ changed }: Incident) => now - changed >= waitMs.problem;
   const isQuiet = ({ changed, clearances }: Incident) =>
     now - changed >= Math.min(waitMs.clear * 2 ** clearances, waitMs.maxClear);
-  const announced = due(
-    "pending",
-    (one) => isMature(one) || urgent.has(one.key),
-    () => true,
-  );
+  const isDue = (one: Incident) => isMature(one) || urgent.has(one.key);
+  const hasMature = [...incidents.values()].some((one) => one.state === "pending" && isMature(one));
+  const announced = due("pending", isDue, () => hasMature); // a failed deploy or job doesn't cut the others' wait short
   const resolved = due("clearing", isQuiet, ({ clearances }) => clearances === 0);
   for (const one of announced) incidents.set(one.key, { ...one, state: "open", changed: now });
   for (const one of resolved)

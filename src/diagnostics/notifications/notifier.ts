@@ -5,7 +5,7 @@
 
 import type { Problem } from "../../api/index.ts";
 import type { ClusterFeature, ManagerDeps, NodeRpc } from "../../cluster/index.ts";
-import { deepEqual, newId, shortId, WeftError } from "../../core/index.ts";
+import { type Clock, deepEqual, newId, shortId, WeftError } from "../../core/index.ts";
 import { nodeTimeoutMs, problemsRpc } from "../problems/host-problems.ts";
 import { failuresIn } from "./host-webhooks.ts";
 import { advance } from "./incidents.ts";
@@ -61,52 +61,70 @@ export class Notifier {
       problems,
       failures: failuresIn(store, now),
     });
-    const names = webhooks.filter(({ isHeartbeat }) => !isHeartbeat).map(({ name }) => name);
-    const added = [
-      ...this.#notifications("resolved", resolved),
-      ...this.#notifications("problem", announced),
-    ];
-    const outbox = [...state.outbox, ...added.map((notification) => ({ notification, to: names }))]
+    const receivers = webhooks.filter(({ isHeartbeat }) => !isHeartbeat);
+    const informed = receivers.map(({ name, created }) => ({ webhook: name, created }));
+    const names = informed.map(({ webhook }) => webhook);
+    const newcomers = informed.filter((one) => !state.informed.some((known) => deepEqual(known, one)));
+    const open = state.incidents.filter((one) => one.state === "open" || one.state === "clearing");
+    const outbox = [
+      ...state.outbox,
+      ...this.#mail(
+        "problem",
+        open.map(({ summary }) => summary),
+        newcomers.map(({ webhook }) => webhook),
+      ),
+      ...this.#mail("resolved", resolved, names),
+      ...this.#mail("problem", announced, names),
+    ]
       .map(({ notification, to }) => ({ notification, to: to.filter((name) => names.includes(name)) }))
       .filter(({ notification, to }) => to.length > 0 && now - notification.time < limits.ageMs)
       .slice(-limits.notifications);
     const failures = state.failures.filter(({ webhook }) => webhooks.some(({ name }) => name === webhook));
-    await this.#update(() => ({ ...state, ...tracked, outbox, failures }));
+    await this.#update(() => ({ ...state, ...tracked, outbox, failures, informed }));
     await Promise.all(webhooks.map((webhook) => this.#serve(webhook)));
     await this.#save();
   }
 
-  #notifications(event: Notification["event"], all: readonly Summary[]): readonly Notification[] {
+  #mail(
+    event: Notification["event"],
+    all: readonly Summary[],
+    to: readonly string[],
+  ): NotifierState["outbox"] {
     const { clock, random } = this.#deps;
-    if (all.length === 0) return [];
+    if (all.length === 0 || to.length === 0) return [];
     const problems = all.slice(0, limits.problems);
-    return [
-      { id: shortId(newId(random)), event, time: clock.now(), problems, more: all.length - problems.length },
-    ];
+    const more = all.length - problems.length;
+    return [{ notification: { id: shortId(newId(random)), event, time: clock.now(), problems, more }, to }];
   }
 
   /** Sends a webhook what is due, in order, until a request fails. */
-  async #serve({ name, url, isHeartbeat }: WebhookRecord): Promise<void> {
+  async #serve(webhook: WebhookRecord): Promise<void> {
+    const { name, url, isHeartbeat, reset } = webhook;
+    const key = `${name} ${reset}`;
     const { clock, send, hostname, signal } = this.#deps;
-    const last = this.#waits.get(url);
+    const last = this.#waits.get(key);
     if (last !== undefined && clock.monotonic() < last.until) return;
-    const wait = (ms: number) => this.#waits.set(url, { until: clock.monotonic() + ms, ms });
+    const wait = (ms: number) => this.#waits.set(key, { until: clock.monotonic() + ms, ms });
     if (isHeartbeat) {
       wait(intervalMs.heartbeat - intervalMs.poll / 2); // so that the nearest round sends the next one
-      return this.#record(name, await send(clock, url));
+      return this.#record(webhook, await send(clock, url));
     }
     for (const { notification } of this.#state?.outbox.filter(({ to }) => to.includes(name)) ?? []) {
       if (signal.aborted) return;
       const failure = await send(clock, url, bodyOf(notification, hostname()));
       const mustRetry = failure?.isFinal === false;
-      await this.#record(name, failure, mustRetry ? undefined : notification);
+      await this.#record(webhook, failure, mustRetry ? undefined : notification);
       if (mustRetry) return void wait(Math.min(2 * (last?.ms ?? intervalMs.poll / 2), intervalMs.maxRetry));
     }
-    this.#waits.delete(url);
+    this.#waits.delete(key);
   }
 
   /** Records a request's result, and that the webhook needs `done` no more. */
-  #record(webhook: string, failure: SendFailure | undefined, done?: Notification): Promise<void> {
+  #record(
+    { name: webhook, reset }: WebhookRecord,
+    failure: SendFailure | undefined,
+    done?: Notification,
+  ): Promise<void> {
     return this.#update((state) => ({
       ...state,
       outbox: state.outbox.map(({ notification, to }) => ({
@@ -115,7 +133,7 @@ export class Notifier {
       })),
       failures: [
         ...state.failures.filter((one) => one.webhook !== webhook),
-        ...(failure === undefined ? [] : [{ webhook, reason: failure.reason }]),
+        ...(failure === undefined ? [] : [{ webhook, reset, reason: failure.reason }]),
       ].sort((a, b) => a.webhook.localeCompare(b.webhook)),
     }));
   }
@@ -135,10 +153,15 @@ export class Notifier {
   }
 }
 
-async function problemsOf(nodeRpc: NodeRpc): Promise<readonly Problem[]> {
-  const [own] = await nodeRpc.collect(problemsRpc, null, { nodes: [nodeRpc.own], idleMs: 3 * nodeTimeoutMs });
-  if (own !== undefined && own.failure === undefined) return own.items;
-  throw new WeftError("NODE_UNREACHABLE", `cannot list problems: ${own?.failure}`);
+/** Returns this node's list. A daemon that has just started can be the leader before it serves one. */
+async function problemsOf(nodeRpc: NodeRpc, clock: Clock, signal: AbortSignal): Promise<readonly Problem[]> {
+  const idleMs = 3 * nodeTimeoutMs;
+  for (const deadline = clock.monotonic() + idleMs; ; await clock.sleep(1000, signal)) {
+    const [own] = await nodeRpc.collect(problemsRpc, null, { nodes: [nodeRpc.own], idleMs });
+    if (own !== undefined && own.failure === undefined) return own.items;
+    if (clock.monotonic() >= deadline)
+      throw new WeftError("NODE_UNREACHABLE", `cannot list problems: ${own?.failure}`);
+  }
 }
 
 export const notificationFeature: ClusterFeature = {
@@ -146,7 +169,7 @@ export const notificationFeature: ClusterFeature = {
   leaderJobs({ store, clock, random }, signal, nodeRpc) {
     const notifier = new Notifier({
       ...{ store, clock, random, signal, send },
-      problems: () => problemsOf(nodeRpc),
+      problems: () => problemsOf(nodeRpc, clock, signal),
       hostname: () => nodeRpc.hostnameOf(nodeRpc.own),
     });
     return [

@@ -10,6 +10,8 @@ const WebhookRecord = recordOf({
   isHeartbeat: z.boolean(),
   /** In Unix ms. */
   created: z.number(),
+  /** When it was added, or last passed a test after a failure. Failures from before then don't count. */
+  reset: z.number(),
 });
 export type WebhookRecord = z.infer<typeof WebhookRecord>;
 
@@ -63,7 +65,9 @@ const NotifierState = recordOf({
   /** Oldest first, each with the webhooks that have yet to accept it. */
   outbox: arrayOf(recordOf({ notification: Notification, to: arrayOf(z.string()) })),
   /** Why the last request failed, by webhook. */
-  failures: arrayOf(recordOf({ webhook: z.string(), reason: z.string() })),
+  failures: arrayOf(recordOf({ webhook: z.string(), reset: z.number(), reason: z.string() })),
+  /** The webhooks that have been told of the open incidents. */
+  informed: arrayOf(recordOf({ webhook: z.string(), created: z.number() })),
 });
 export type NotifierState = z.infer<typeof NotifierState>;
 
@@ -76,5 +80,12 @@ export const stateTable = new ClusterTable({
 export const stateKey = "state";
 
 export function savedState(reader: StoreReader): NotifierState {
-  return stateTable.get(reader, stateKey) ?? { incidents: [], handled: {}, outbox: [], failures: [] };
+  return (
+    stateTable.get(reader, stateKey) ?? { incidents: [], handled: {}, outbox: [], failures: [], informed: [] }
+  );
+}
+
+/** Returns why the last request to a webhook failed, if it did. */
+export function failureOf({ failures }: NotifierState, { name, reset }: WebhookRecord): string | undefined {
+  return failures.find((one) => one.webhook === name && one.reset === reset)?.reason;
 }

@@ -169,7 +169,7 @@ test("the receiver that hung is listed, and gets every message once it recovers"
   receiver.stdin.write("\n");
   await changeLeader(); // which ends the wait between attempts
   await until("all messages have arrived", () => received.slow.length >= 8);
-  assert.deepEqual(received.slow, received.chat);
+  assert.deepEqual(...[received.slow, received.chat].map((all) => all.map(({ id }) => id)));
 });
 
 test("healthy deploys under load send only heartbeats", async (t) => {

@@ -5,12 +5,18 @@ import { text } from "node:stream/consumers";
 import { test } from "node:test";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { HostWebhooks } from "../../../src/diagnostics/index.ts";
+import {
+  savedState,
+  stateKey,
+  stateTable,
+  webhookTable,
+} from "../../../src/diagnostics/notifications/records.ts";
 import { seededRandom, TestClock } from "../../network/cnm/deterministic.ts";
 
 function openWebhooks() {
   const clock = new TestClock();
   const manager = { store: new MemoryStore(), clock, random: seededRandom("webhooks") };
-  return { clock, webhooks: new HostWebhooks({ manager, nodeRpc: { hostnameOf: () => "east" } }) };
+  return { ...manager, webhooks: new HostWebhooks({ manager, nodeRpc: { hostnameOf: () => "east" } }) };
 }
 
 /** Adds a webhook for a local server, whose URL is full of canaries. */
@@ -45,6 +51,19 @@ test("a test posts JSON with the URL's credentials, and the list has no part of 
   assert.doesNotMatch(JSON.stringify(webhooks.list()), /canary|127/);
 });
 
+test("a test that passes ends the report of an earlier failure", async (t) => {
+  const { webhooks, store } = await withReceiver(t, (response) => response.end());
+  const failures = [
+    { webhook: "chat", reset: webhookTable.get(store, "chat").reset, reason: "HTTP status 400" },
+  ];
+  await store.transact((transaction) =>
+    stateTable.put(transaction, stateKey, { ...savedState(store), failures }),
+  );
+  assert.equal(webhooks.list()[0].Failure, "HTTP status 400");
+  await webhooks.test("chat");
+  assert.equal(webhooks.list()[0].Failure, undefined);
+});
+
 test("a test of a heartbeat URL is a GET request", async (t) => {
   const { webhooks, requests } = await withReceiver(t, (response) => response.end(), true);
   await webhooks.test("chat");
@@ -75,6 +94,7 @@ test("rejects a bad URL without quoting it, a second use of a name, and an eleve
     "canary",
     "localhost/canary",
     "file:///canary",
+    "https://localhost/canary\u200b",
     "https://localhost/canary\nhttps://localhost/",
   ])
     await assert.rejects(

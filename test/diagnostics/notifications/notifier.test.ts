@@ -225,6 +225,23 @@ test("announces a scheduled job's failure at once, and not again while it keeps 
   assert.deepEqual(sent, [["problem: service web: run failed"], [], []]);
 });
 
+test("a failed deploy's message doesn't take along a problem that has just begun", async () => {
+  const { list, world } = await leaderWith();
+  await list([looping], 30_000);
+  await failDeploy(world, 1);
+  assert.deepEqual(await list([looping], 15_000), ["problem: stack app: deploy 1 failed"]);
+});
+
+test("a webhook that is added later, or replaced, is told of the open problems", async () => {
+  const { list, webhooks } = await leaderWith(["beat"]);
+  await list([looping], 2 * minute);
+  for (let count = 0; count < 2; count++) {
+    await webhooks.add({ Name: "chat", Url: "http://localhost/chat", Heartbeat: false });
+    assert.deepEqual(await list([looping], 2 * minute), ["problem: service web: crash loop"]);
+    await webhooks.remove("chat");
+  }
+});
+
 test("requests a heartbeat URL every minute, and posts nothing to it", async () => {
   const { list, attempts } = await leaderWith(["beat"]);
   await list([looping], 10 * minute);
@@ -234,9 +251,10 @@ test("requests a heartbeat URL every minute, and posts nothing to it", async () 
 test("without webhooks, reads no list and writes nothing; and writes nothing while all is well", async () => {
   for (const [names, polls] of [
     [[], 0],
-    [["chat"], 8],
+    [["chat"], 9],
   ]) {
     const leader = await leaderWith(names);
+    await leader.list([], 15_000);
     const { revision } = leader.world.store;
     await leader.list([], 2 * minute);
     assert.deepEqual([leader.polls, leader.world.store.revision], [polls, revision]);
