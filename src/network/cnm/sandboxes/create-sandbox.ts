@@ -5,6 +5,7 @@ import {
   isWeftError,
   newId,
   parseAddress,
+  privateText,
   WeftError,
 } from "../../../core/index.ts";
 import { isKernelError, type KernelError } from "../../../linux/kernel/index.ts";
@@ -316,7 +317,7 @@ function explainSysctlError(
       return `sysctl ${JSON.stringify(name)} is not allowed: it is not writable`;
     case "EINVAL":
     case "ERANGE":
-      return `invalid value for sysctl ${name}: the kernel rejected ${JSON.stringify(value)}`;
+      return `invalid value for sysctl ${name}: the kernel rejected ${privateText(value)}`;
     default:
       return undefined;
   }
