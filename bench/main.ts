@@ -51,6 +51,7 @@ import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./re
 import { rollouts, rolloutsPart } from "./rollouts.ts";
 import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
+import { statusCost, statusPart } from "./status.ts";
 import { tracePart, traces } from "./trace.ts";
 
 /** The benchmark names accepted by `--only`. */
@@ -82,6 +83,7 @@ const allParts = [
   rolloutsPart,
   ...Object.values(largeClusterParts),
   tracePart,
+  statusPart,
   attemptsPart,
   portForwardPart,
 ];
@@ -165,6 +167,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(manyNodesPart) && (await manyNodes())),
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
   ...(parts.has(tracePart) && (await traces())),
+  ...(parts.has(statusPart) && (await statusCost())),
   ...(parts.has(attemptsPart) && (await attempts())),
   ...(parts.has(portForwardPart) && (await portForward())),
   ...(parts.has(managersPart) && (await severalManagers())),

@@ -39,7 +39,6 @@ export async function traces(): Promise<ClusterScaleFigures> {
     const figures: Record<string, string> = { "TCP between two nodes, before any trace": await throughput() };
     figures["weft version, for comparison"] = await time("version");
     figures["weft trace across two nodes"] = await time("trace", "a", "b:80");
-    figures["weft status"] = await time("status");
     figures["weft node ping"] = await time("node", "ping");
     figures["TCP between two nodes, after the traces"] = await throughput();
     await two.exec(
@@ -47,7 +46,6 @@ export async function traces(): Promise<ClusterScaleFigures> {
       "table inet cut { chain in { type filter hook input priority 0; udp dport 4789 drop; }; }",
     );
     figures["weft trace with a dropped probe"] = await time("trace", "a", "b:80");
-    figures["weft status with a blocked port"] = await time("status");
     await b.end();
     return figures;
   } finally {
