@@ -57,7 +57,7 @@ test("a test that passes ends the report of an earlier failure", async (t) => {
     { webhook: "chat", reset: webhookTable.get(store, "chat").reset, reason: "HTTP status 400" },
   ];
   await store.transact((transaction) =>
-    stateTable.put(transaction, stateKey, { ...savedState(store), failures }),
+    stateTable.put(transaction, stateKey, { ...savedState(transaction), failures }),
   );
   assert.equal(webhooks.list()[0].Failure, "HTTP status 400");
   await webhooks.test("chat");
