@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type BundleSources, bundleParts, nodeFinding } from "../../src/api/index.ts";
+import { type BundleSources, bundleParts, findingOf } from "../../src/api/index.ts";
 import { WeftError } from "../../src/core/index.ts";
 import { collectAll } from "./fake-service.ts";
 
@@ -24,7 +24,10 @@ const records: Partial<Record<keyof BundleSources, object>> = {
   nodes: { Hostname: "kept", Labels: map, Message: secret, Wireguard: { PrivateKey: secret } },
   policies: { Spec: { select: { labels: { kept: secret } }, ingress: [{ from: [{ labels: map }] }] } },
   engines: { Name: "kept", Problems: [secret] },
-  doctor: nodeFinding("kept", "unready", secret),
+  doctor: findingOf("cluster-node-state/not-ready", "kept", { state: "unready", message: secret }, [
+    "problem",
+    secret,
+  ]),
   drift: { Object: "kept", Expected: { key: secret, privateKey: secret }, Found: { content: secret } },
   events: { Actor: { Name: "kept", Attributes: { message: secret, labels: secret, error: secret } } },
   log: { msg: secret, message: secret, err: { code: "kept", message: secret, stack: secret, details: map } },

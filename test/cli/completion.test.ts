@@ -57,7 +57,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["create --network b", "back"],
   [
     "plan ",
-    "network policy flows ui graph run create exec ps logs port port-forward top inspect attach start stop restart kill wait rm container sandbox image login logout volume system cluster node service stack secret config plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
+    "network policy flows ui graph run create exec ps logs port port-forward top inspect attach start stop restart kill wait rm container sandbox image login logout volume system cluster node service stack secret config webhook plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
   ],
   ["plan -", "--format --help"],
   ["plan network rm b", "back"],

@@ -1,6 +1,5 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { clusterFindings } from "../../src/cli/commands/doctor.ts";
 import { withRates } from "../../src/cli/commands/stats.ts";
 import { linesText } from "../../src/cli/messages/color.ts";
 import { fakeService } from "../api/fake-service.ts";
@@ -33,7 +32,7 @@ test("says so when it covers only one node of a cluster", async () => {
   assert.equal(all, "");
 });
 
-test("merges identical weft doctor results from different nodes", () => {
+test("merges identical weft doctor results from different nodes", async () => {
   const finding = (Found: string) =>
     ({
       Code: "disk",
@@ -42,18 +41,18 @@ test("merges identical weft doctor results from different nodes", () => {
       Subject: "",
       Check: "disk",
       Level: "ok",
+      Certainty: "observed",
       Found,
       Advice: "",
     }) as const;
-  const findings = clusterFindings([
+  const clusterDoctor = async () => [
     { Node: "a", Items: [finding("same"), finding("two")] },
     { Node: "b", Items: [finding("same"), finding("two")] },
     { Node: "c", Items: [finding("same")], Failure: "it is down" },
-  ]);
-  assert.deepEqual(
-    findings.map(({ Node, Level, Found }) => `${Node} ${Level} ${Found}`),
-    ["all ok same", "a,b ok two", "c problem c was not checked: it is down"],
-  );
+  ];
+  const argv = ["doctor", "--all-nodes", "--format", "{{.Node}} {{.Level}} {{.Found}}"];
+  const { stdout } = await weft(argv, { service: { clusterDoctor } });
+  assert.equal(stdout, "c problem c was not checked: it is down\nall ok same\na,b ok two\n");
 });
 
 test("colors lines by severity and sanitizes escape sequences in their text", () => {

@@ -36,7 +36,7 @@ test("tracks healthy and unhealthy transitions until the container exits", async
   await untilStatus("healthy");
   writeFileSync(failFile, "");
   await untilStatus("unhealthy");
-  assert.match(watch.statusOf(id)?.Message ?? "", /code 1: no database$/);
+  assert.match(watch.statusOf(id)?.Message ?? "", /code 1: “no database”$/);
   rmSync(failFile);
   await untilStatus("healthy");
   end();

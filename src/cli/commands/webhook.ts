@@ -3,7 +3,13 @@ import type { Webhook } from "../../api/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import { UsageError } from "../messages/failures.ts";
 import { readPipedText } from "../options/user-file.ts";
-import { type Listing, type ListingOptions, printListing } from "../text/listing.ts";
+import {
+  addColumnFilter,
+  filteredByColumns,
+  type Listing,
+  type ListingOptions,
+  printListing,
+} from "../text/listing.ts";
 import { addFormatOption } from "../text/template.ts";
 
 export function webhookCommand(command: Command, context: CliContext): void {
@@ -28,10 +34,12 @@ export function webhookCommand(command: Command, context: CliContext): void {
         await context.print(`${Name}\n`);
       },
     );
-  addFormatOption(command.command("ls").alias("list"))
+  addFormatOption(addColumnFilter(command.command("ls").alias("list"), listing))
     .description("List webhooks, without their URLs")
     .action((options: ListingOptions) =>
-      printListing(context, listing, options, () => context.client.webhooks()),
+      printListing(context, listing, options, async () =>
+        filteredByColumns(listing, await context.client.webhooks(), options),
+      ),
     );
   command
     .command("test")

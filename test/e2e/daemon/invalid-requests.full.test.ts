@@ -225,7 +225,7 @@ const invalidStarts: readonly (readonly [ContainerCreateInput, ...ExpectedError]
   [
     { Sysctls: { "net.ipv4.tcp_fin_timeout": "soon" }, ...command() },
     "INVALID_OPTION",
-    'invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected “soon”',
+    "invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected “soon”",
   ],
   [
     { Ports: ["192.0.2.77:80:80"], ...command() },

@@ -58,7 +58,7 @@ suite("container settings", () => {
         ],
         [
           ["--sysctl", "net.ipv4.tcp_fin_timeout=soon"],
-          'invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected “soon”',
+          "invalid value for sysctl net.ipv4.tcp_fin_timeout: the kernel rejected “soon”",
         ],
         [
           ["--network", "host", "--sysctl", "net.ipv4.tcp_fin_timeout=7"],

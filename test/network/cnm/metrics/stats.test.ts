@@ -29,7 +29,7 @@ onBoth("stats() reports operation and failure counts", async (world) => {
     ["dry run", 1, 0],
   ]);
   assert.deepEqual(ports, { published: 2, lost: 0 });
-  const repairs = { repairs: 0, repairedObjects: 0 };
+  const repairs = { repairs: 0, repairedObjects: 0, failures: 0 };
   assert.deepEqual(rest, { running: 0, background: 0, repairs });
   assert.equal(kernel.batches.failures, 0);
   assert.equal(kernel.rejected, 0);
