@@ -48,9 +48,6 @@ export async function checkWayIn(
   const isAbout = (line: string) =>
     response ? mentionsServer(line, names, addresses) : addresses.some((one) => line.includes(`//${one}:`));
   // A stack's web server also turns requests away without naming its backend, such as uploads that are too large.
-  const others = deps.controller.services().filter(({ name }) => name !== spec.Name);
-  const namesNobody = (line: string) =>
-    !line.includes("//") && !others.some((one) => mentionsServer(line, [one.name, ...one.aliases], one.vips));
   const complaints = fronts.flatMap(({ state, service } = { state: undefined }, at) => {
     const front = specs[at];
     if (state === undefined || front === undefined) return [];
@@ -59,7 +56,8 @@ export async function checkWayIn(
     return recurringFindings(
       state,
       service?.name,
-      (line, kind) => isAbout(line) || (isOwn && (kind === "loop" || namesNobody(line))),
+      (line, kind) =>
+        isAbout(line) || (isOwn && (kind === "loop" || !namesOtherServer(deps, front, spec, line))),
     );
   });
   const [route] = routesOf(spec);
@@ -100,6 +98,24 @@ function frontServices(deps: TraceDeps, { Name, Container }: ServiceSpec): reado
     .filter((one) => one.Container.Networks.some(({ Network }) => networks.includes(Network)))
     .sort((a, b) => Number(isTraefik(b)) - Number(isTraefik(a)))
     .slice(0, maxFronts);
+}
+
+/** Whether a line of `front` has a URL, or names a service on its networks other than itself and `app`. */
+function namesOtherServer(
+  { controller }: TraceDeps,
+  front: ServiceSpec,
+  app: ServiceSpec,
+  line: string,
+): boolean {
+  const all = controller.services();
+  const networks = all.filter(({ name }) => name === front.Name).map(({ network }) => network);
+  const others = all.filter(
+    ({ name, network }) => networks.includes(network) && name !== front.Name && name !== app.Name,
+  );
+  return (
+    line.includes("//") ||
+    others.some(({ name, aliases, vips }) => mentionsServer(line, [name, ...aliases], vips))
+  );
 }
 
 /** Whether `front` is in the stack of an application that has no other way in. */
