@@ -91,7 +91,7 @@ export async function openOperations(
   const { launcher, images, volumes, writers, manager } = containers;
   const local = openLocalOperations(deps, networking, containers, prober, {
     leftBehind: () => volumesLeftBehind(node, executors),
-    diskUsers: (maxAgeMs) => disk.recentUsers(maxAgeMs),
+    diskUsers: (options) => disk.recentUsers(options),
   });
   const { host, networks, engines, names, metrics, facts, attempts, problems } = local;
   const policies = new HostPolicies({

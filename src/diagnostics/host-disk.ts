@@ -9,6 +9,8 @@ const pruneRpc = nodeMethod({ name: "prune", body: z.null(), item: Pruned });
 
 /** How long `weft doctor` waits for a new measurement before it uses the previous one. */
 const doctorWaitMs = 5000;
+/** A measurement is reused for this many times as long as it took, since a disk can stay low for weeks. */
+const reuseFactor = 20;
 
 export interface HostDiskInit extends Omit<DiskDeps, "records"> {
   readonly node: ClusterNode;
@@ -23,8 +25,8 @@ export class HostDisk implements DiskOperations {
   readonly #init: HostDiskInit;
   #measuring: Promise<readonly LocatedUser[]> | undefined;
   #latest: readonly LocatedUser[] = [];
-  /** When the last measurement began, in monotonic ms. */
-  #measuredAt = Number.NEGATIVE_INFINITY;
+  /** Until when the list of problems reuses the last measurement, in monotonic ms. */
+  #freshUntil = Number.NEGATIVE_INFINITY;
 
   constructor(init: HostDiskInit) {
     this.#init = init;
@@ -41,18 +43,23 @@ export class HostDisk implements DiskOperations {
     return this.#callNodes(pruneRpc);
   }
 
-  /** Returns this host's disk users, from an earlier measurement if it is recent, or a new one takes long or fails. */
-  async recentUsers(maxAgeMs: number): Promise<readonly LocatedUser[]> {
-    if (this.#init.clock.monotonic() - this.#measuredAt < maxAgeMs) return this.#latest;
+  /** Returns this host's disk users, from an earlier measurement if a new one takes long or fails, or `mayReuse` allows. */
+  async recentUsers({ mayReuse }: { readonly mayReuse: boolean }): Promise<readonly LocatedUser[]> {
+    if (mayReuse && this.#init.clock.monotonic() < this.#freshUntil) return this.#latest;
     await within(this.#init.clock, doctorWaitMs, Promise.allSettled([this.#measure()])); // `system df` reports errors
     return this.#latest;
   }
 
   #measure(): Promise<readonly LocatedUser[]> {
-    this.#measuredAt = this.#init.clock.monotonic();
-    this.#measuring ??= diskUsers({ ...this.#init, records: this.#init.node.records })
+    const { clock, node } = this.#init;
+    const start = clock.monotonic();
+    this.#freshUntil = Number.POSITIVE_INFINITY; // so that a slow measurement keeps only one reader waiting
+    this.#measuring ??= diskUsers({ ...this.#init, records: node.records })
       .then((users) => (this.#latest = users))
-      .finally(() => (this.#measuring = undefined));
+      .finally(() => {
+        this.#measuring = undefined;
+        this.#freshUntil = clock.monotonic() + reuseFactor * (clock.monotonic() - start);
+      });
     return this.#measuring;
   }
 

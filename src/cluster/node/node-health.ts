@@ -3,7 +3,7 @@ import type { UsedPrefixes } from "../../linux/facts/index.ts";
 import { usedBy } from "../ipam/node-prefixes.ts";
 import type { AbsentNetwork, ClusterNetworks } from "../overlay/cluster-networks.ts";
 import type { NodeRecords } from "../records/node-records.ts";
-import type { NodeStatus } from "../records/node-status.ts";
+import { isResponsive, type NodeStatus } from "../records/node-status.ts";
 import { etcdHostsAmong, type NodeRecord } from "../records/records.ts";
 import { hasReached } from "../records/wireguard-phase.ts";
 import { blockedText } from "../wireguard/blocked-text.ts";
@@ -71,7 +71,9 @@ export async function healthOf(
   const { records } = session;
   if (recheck) await session.tunnels.syncPorts({ again: true });
   const [quorum, toUpgrade] = await Promise.all([
-    recheck ? quorumOf(session) : quorumWith(session, (node) => host.isAlive(node)),
+    recheck
+      ? quorumOf(session)
+      : quorumWith(session, (node) => host.isAlive(node) || isConnectedTo(session, node)),
     nodesToUpgrade(session),
     recheck && session.checkPaths({ again: true }),
     recheck && host.wireguard.verify(),
@@ -104,6 +106,12 @@ export function usedByOthers({ nodes, member }: NodeRecords): NodeHealth["usedBy
   return nodes
     .filter(({ id }) => id !== member?.node)
     .map((node) => ({ hostname: node.hostname, ...usedBy(node) }));
+}
+
+/** Whether a manager seems to be reachable although gossip isn't, as when only the tunnel is blocked. */
+function isConnectedTo({ role: { manager, leadership }, follower }: Session, node: Id): boolean {
+  if (manager === undefined) return follower.isFollowing;
+  return leadership !== "no quorum" && isResponsive(manager.statusOf(node));
 }
 
 function blockedTunnelsOf(

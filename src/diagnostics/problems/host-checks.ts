@@ -11,15 +11,15 @@ import { type KnownState, knownFindings } from "../doctor/known-findings.ts";
 import { webhookFindings } from "../doctor/webhook-findings.ts";
 import type { NodeProber } from "../probes/node-prober.ts";
 
-/** How long the list reuses the host's checks if they found no problem, and the measurement of a full disk's users. */
-const maxAgeMs = { host: 600_000, diskUsers: 300_000 } as const;
+/** How long the list reuses the host's checks if they found no problem. */
+const maxAgeMs = 600_000;
 
 export interface HostChecksInit extends DaemonState, Omit<KnownState, "diskUsers"> {
   readonly facts: HostFacts;
   readonly webhooks: Pick<WebhookOperations, "list">;
   readonly clock: Clock;
   readonly prober: Pick<NodeProber, "losses" | "probeNow">;
-  readonly diskUsers: (maxAgeMs: number) => Promise<readonly LocatedUser[]>;
+  readonly diskUsers: (options: { readonly mayReuse: boolean }) => Promise<readonly LocatedUser[]>;
 }
 
 export class HostChecks {
@@ -46,13 +46,16 @@ export class HostChecks {
       ...(await this.#examineHost()),
       ...(await this.#findDrift()),
       ...(await this.managed()),
-      ...(await knownFindings({ ...this.#init, diskUsers: () => this.#init.diskUsers(0) }, () => health)),
+      ...(await knownFindings(
+        { ...this.#init, diskUsers: () => this.#init.diskUsers({ mayReuse: false }) },
+        () => health,
+      )),
     ];
   }
 
   /** Returns what this node knows about itself. Never rejects. */
   async known(): Promise<readonly Finding[]> {
-    const state = { ...this.#init, diskUsers: () => this.#init.diskUsers(maxAgeMs.diskUsers) };
+    const state = { ...this.#init, diskUsers: () => this.#init.diskUsers({ mayReuse: true }) };
     return [
       ...(this.#host?.findings ?? []),
       ...this.#drift.findings,
@@ -74,7 +77,7 @@ export class HostChecks {
   async refresh(): Promise<void> {
     const { clock, controller } = this.#init;
     const host = this.#host;
-    if (host === undefined || clock.monotonic() - host.at >= maxAgeMs.host || hasProblem(host))
+    if (host === undefined || clock.monotonic() - host.at >= maxAgeMs || hasProblem(host))
       await this.#examineHost();
     if (controller.repairs.failures !== this.#drift.failures || hasProblem(this.#drift))
       await this.#findDrift();

@@ -246,7 +246,8 @@ async function showsPartition(map: MapPage, { lab }: ClusterFixture): Promise<vo
   await timed("partition shown", loss.waitFor(attached));
   await map.panel
     .getByRole("article")
-    .filter({ hasText: /connectivity: node2 and node3.*Next step/s })
+    .filter({ hasText: /cluster: .*node2.* node3.*Next step/s })
+    .first()
     .waitFor();
   await lab.ok("heal");
   await noRelay("delete");
