@@ -74,7 +74,10 @@ function describeStep(
     return [...translations, ["arrived", `${sourceText(step)} -> ${destinationText(step)}`]];
   if (level === "ip" && hook === "forward")
     return [["route", `${portText(ns, step.in)} -> ${portText(ns, step.out)}`]];
-  if (level === "ip" && isExit(step) && !isForwarded)
+  // A first packet to a published port goes through lo, to show it to the host's firewall.
+  const isRecirculated =
+    step.out === "lo" && visit.some((one) => one.hook === "prerouting" && one.in !== "lo");
+  if (level === "ip" && isExit(step) && !isForwarded && !isRecirculated)
     return [
       ...translations,
       [
