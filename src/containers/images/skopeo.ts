@@ -1,5 +1,5 @@
 import { once } from "node:events";
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { homedir } from "node:os";
 import { join } from "node:path";
 import { buffer, text } from "node:stream/consumers";
@@ -12,6 +12,7 @@ import {
   readOrEmpty,
   requireProgram,
   sendSignal,
+  tryRead,
   WeftError,
 } from "../../core/index.ts";
 import { runsInUserNamespace } from "../../linux/kernel/index.ts";
@@ -145,8 +146,13 @@ export class Skopeo {
    * keep writing to the store.
    */
   async killOrphans(): Promise<void> {
+    // The nodes of a lab use the same paths, and their processes are visible here. So the file must be the same too.
+    const ownSettings = fileIdOf(this.#settings);
     const isOrphan = (pid: string) =>
-      /^\d+$/.test(pid) && environmentOf(pid).includes(`${configEnvVar}=${this.#settings}`);
+      /^\d+$/.test(pid) &&
+      environmentOf(pid).includes(`${configEnvVar}=${this.#settings}`) &&
+      ownSettings !== undefined &&
+      fileIdOf(`/proc/${pid}/root${this.#settings}`) === ownSettings;
     // Repeat the scan, since an orphan may fork just before it is killed.
     for (let attempt = 0; attempt < maxKillAttempts; attempt++) {
       const orphans = readdirSync("/proc").filter(isOrphan);
@@ -218,4 +224,9 @@ function ioBytesOf(pid: number): number | undefined {
 
 function environmentOf(pid: string): readonly string[] {
   return readOrEmpty(`/proc/${pid}/environ`).split("\0");
+}
+
+function fileIdOf(path: string): string | undefined {
+  const stats = tryRead(() => statSync(path));
+  return stats && `${stats.dev}:${stats.ino}`;
 }
