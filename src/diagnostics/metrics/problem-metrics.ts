@@ -10,5 +10,6 @@ export function problemMetrics(findings: readonly Finding[]): readonly MetricVal
     level: Level,
   }));
   const unique = new Map(labels.map((one) => [JSON.stringify(one), one]));
-  return Array.from(unique.values(), (one) => gauge("problem", help, 1, one));
+  const none = gauge("problem", help, 0, { reason: "", subject: "", level: "" });
+  return [none, ...Array.from(unique.values(), (one) => gauge("problem", help, 1, one))];
 }
