@@ -113,8 +113,11 @@ export interface TaskContext extends StopContext, ReadinessContext {
 const drainMs = 2000;
 /** How long a one-off task waits for its client. */
 const attachTimeoutMs = 60_000;
-/** How often to check a task's ports. Checks are more frequent while a listener or its first client is missing. */
-const listenerPollMs = { first: 500, missing: 2000, present: 60_000 } as const;
+/**
+ * How often to check a task's ports. Checks are more frequent while a listener or its first client is missing. Conntrack
+ * remembers even a connection that was reset for ten seconds, so no client goes unnoticed.
+ */
+const listenerPollMs = { first: 500, missing: 2000, unused: 9000, present: 60_000 } as const;
 
 /**
  * Drives a task's lifecycle from start to container removal. Every step is idempotent, so this can be called
@@ -439,10 +442,13 @@ async function serveTraffic(
 
     const done = new AbortController();
     const waiting = AbortSignal.any([signal, done.signal]);
-    const pauseMs = listenerPauseMs(
-      context.clock.monotonic() - start,
-      (Message === "" || Listeners.hasUnused === true) && candidates.length === 0,
-    );
+    const state =
+      Message !== "" && Listeners.hasUnused !== true
+        ? "missing"
+        : candidates.length > 0
+          ? "unused"
+          : "present";
+    const pauseMs = listenerPauseMs(context.clock.monotonic() - start, state);
     await Promise.race([
       until(
         context,
@@ -455,9 +461,9 @@ async function serveTraffic(
 }
 
 /** Returns when to check a task's ports again. A young task may still be opening some, so the pause grows with its age. */
-function listenerPauseMs(ageMs: number, isSettled: boolean): number {
-  if (!isSettled) return listenerPollMs.missing;
-  return Math.min(listenerPollMs.first * (1 + Math.floor(ageMs / 2000)), listenerPollMs.present);
+function listenerPauseMs(ageMs: number, state: "missing" | "unused" | "present"): number {
+  if (state === "missing") return listenerPollMs.missing;
+  return Math.min(listenerPollMs.first * (1 + Math.floor(ageMs / 2000)), listenerPollMs[state]);
 }
 
 /** If `acceptsIpv6` is unknown, as during a server's reload, the last result stands and connections stay open. */

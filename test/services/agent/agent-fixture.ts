@@ -237,6 +237,7 @@ export class AgentFixture {
   listeners: readonly ListeningSocket[] = [];
   /** The recent connections reported for every container, whose own address is 10.0.0.5. */
   connections: readonly conntrack.FlowTuple[] = [];
+  conntrackDumps = 0;
   /** Whether every container has a handler for its stop signal. */
   handlesSignals = false;
   readonly #files = this.#secretFiles();
@@ -282,7 +283,10 @@ export class AgentFixture {
       },
       addressesOf: () => [],
       listenersIn: () => () => this.listeners,
-      connectionsIn: async () => this.connections,
+      connectionsIn: async () => {
+        this.conntrackDumps += 1;
+        return this.connections;
+      },
       isDiskLow: async () => this.isDiskLow,
       isDiskFull: () => this.isDiskFull,
       isProbe: ({ sourcePort }) => sourcePort === probePort,

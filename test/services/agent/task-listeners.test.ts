@@ -66,12 +66,21 @@ for (const [what, seen, served] of [
     await fixture.after(300_000);
     assert.equal(servedIn(fixture), undefined);
     fixture.connections = [seen];
-    await fixture.after(2000);
+    await fixture.after(9000);
     assert.deepEqual(servedIn(fixture), served);
     fixture.connections = [];
     await fixture.after(300_000);
     assert.deepEqual(servedIn(fixture), served);
   });
+
+test("a port that nobody uses costs at most seven conntrack dumps a minute", async () => {
+  const fixture = await starting({}, exposing());
+  fixture.listeners = listening([3000]);
+  await fixture.after(300_000);
+  const before = fixture.conntrackDumps;
+  await fixture.after(60_000);
+  assert.ok([6, 7].includes(fixture.conntrackDumps - before));
+});
 
 test("a task doesn't serve its predecessor's undeclared port until it has clients of its own", async () => {
   const fixture = await starting({ awaitedPorts: [3000] }, exposing());
