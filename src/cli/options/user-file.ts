@@ -7,6 +7,8 @@ import { decodeUserText, messageOf } from "../../core/index.ts";
 const maxFileBytes = 16 * 2 ** 20;
 /** Parsing takes up to a hundred times a text's size in memory. */
 const maxTextBytes = 2 * 2 ** 20;
+/** Each read costs a trip through the thread pool. */
+const readBytes = 2 ** 20;
 
 const tooLarge = (maxBytes: number) => new Error(`it is larger than ${maxBytes / 2 ** 20} MiB`);
 
@@ -41,7 +43,7 @@ export async function readPipedText(stdin: Readable): Promise<string> {
 /** Like {@link readUserFile}, for a file that may not fit into memory. */
 export function streamUserFile(path: string): Readable {
   try {
-    return createReadStream(path, { fd: openSync(path, "r") });
+    return createReadStream(path, { fd: openSync(path, "r"), highWaterMark: readBytes });
   } catch (cause) {
     throw unreadable(path, cause);
   }
