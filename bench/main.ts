@@ -53,6 +53,7 @@ import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
 import { statusCost, statusPart } from "./status.ts";
 import { tracePart, traces } from "./trace.ts";
+import { volumeCopy, volumeCopyPart } from "./volume-copy.ts";
 
 /** The benchmark names accepted by `--only`. */
 const allParts = [
@@ -86,6 +87,7 @@ const allParts = [
   statusPart,
   attemptsPart,
   portForwardPart,
+  volumeCopyPart,
 ];
 
 // NODE_EXTRA_CA_CERTS makes Node load hundreds of certificates at startup, adding 80 ms per command.
@@ -169,6 +171,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(tracePart) && (await traces())),
   ...(parts.has(statusPart) && (await statusCost())),
   ...(parts.has(attemptsPart) && (await attempts())),
+  ...(parts.has(volumeCopyPart) && (await volumeCopy(rounds))),
   ...(parts.has(portForwardPart) && (await portForward())),
   ...(parts.has(managersPart) && (await severalManagers())),
   ...(parts.has(placementPart) && (await placement())),
