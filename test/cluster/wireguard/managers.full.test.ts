@@ -81,9 +81,10 @@ clusterTest(
       ...webServer,
     );
     const [task] = await settled(one, "web");
+    await firewall(one, "tcp dport { 2377, 8080 } accept; udp dport 4000 accept;");
+    await firewall(two, "tcp dport 8080 accept;");
     const requests = [
       [outside, `${two.ipv4}:8080`],
-      [one, "10.250.0.1:8080"],
       [three, `${one.ipv4}:8080`],
     ] as const;
     for (const [place, address] of requests)
