@@ -70,9 +70,8 @@ const separate = (parts) => ({
       if (kind !== "dynamic-import") return undefined;
       const source = resolve(resolveDir, path);
       const name = basename(source) === "index.ts" ? basename(dirname(source)) : basename(source, ".ts");
-      if (name === "daemon") return { path: "./daemon.cjs", external: true }; // built below
-      parts[name] = source;
-      return { path: `./${name}.js`, external: true };
+      if (name !== "daemon") parts[name] = source; // the daemon has its own settings
+      return { path: `./${name}.cjs`, external: true };
     });
   },
 });
@@ -86,14 +85,23 @@ const fixedVersion = {
     }));
   },
 };
-// Node starts CommonJS files 30 ms faster than ES modules.
+// Node starts CommonJS files 30 ms faster than ES modules, and src/cli/code-cache.ts can load only these.
 const commonjs = {
   ...settings,
   format: "cjs",
   outExtension: { ".js": ".cjs" },
   minifySyntax: true,
   minifyWhitespace: true,
+  supported: { "dynamic-import": false }, // import() in a vm.Script is still experimental
   define: { "import.meta.url": "__filename" }, // enough for createRequire
+};
+/** For the bundles that are loaded on demand, which locate other files by URL. */
+const onDemand = {
+  ...commonjs,
+  plugins: [edit(bundledPrograms, smallZod)],
+  legalComments: "none", // see licenses.txt
+  banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
+  define: { "import.meta.url": "bundleUrl" },
 };
 await build({ ...commonjs, entryPoints: { main: "src/cli/main.ts" } });
 /** Modules that the CLI loads lazily. */
@@ -104,33 +112,20 @@ const command = await build({
   entryPoints: { program: "src/cli/program.ts", plugins: "src/cli/plugins.ts" },
   plugins: [separate(parts), fixedVersion, ...settings.plugins],
 });
-// Redirect import() to src/cli/code-cache.ts. The replacement has the same length as "import", so source maps
-// stay valid.
-for (const file of Object.keys(command.metafile.outputs).filter((name) => name.endsWith(".cjs")))
-  writeFileSync(file, readFileSync(file, "utf8").replaceAll('import("', 'loadIt("'));
-// The daemon is one CommonJS file too, so that src/cli/code-cache.ts can load it.
+// Each part has its own copy of the code that it needs, so that it never builds another part's schemas or loads
+// native modules that a client may not have.
+const builtParts = await build({
+  ...onDemand,
+  entryPoints: parts,
+  plugins: [fixedVersion, ...onDemand.plugins],
+});
 const daemon = await build({
-  ...commonjs,
+  ...onDemand,
   entryPoints: { daemon: "src/daemon/index.ts" },
-  plugins: [edit(bundledPrograms, smallZod)],
-  supported: { "dynamic-import": false },
   // Stack traces keep their function names, and point to lines that are short enough to read.
   minifySyntax: false,
   lineLimit: 120,
-  legalComments: "none", // see licenses.txt
-  banner: { js: '"use strict"; const bundleUrl = require("node:url").pathToFileURL(__filename).href;' },
-  define: { "import.meta.url": "bundleUrl" },
 });
-// Build client and host chunks separately, because the latter load native modules that may not be installed
-// on a client.
-const isClientPart = ([name, source]) => source.startsWith(resolve("src/cli")) && name !== "lab";
-const buildParts = (isWanted) =>
-  build({
-    ...modules,
-    entryPoints: Object.fromEntries(Object.entries(parts).filter(isWanted)),
-    splitting: true,
-  });
-const builtParts = [await buildParts(isClientPart), await buildParts((part) => !isClientPart(part))];
 // No code splitting for workers and child processes: shared chunks would make them load unused code.
 const workers = await build({ ...modules, entryPoints: programs });
 const library = await build({ ...modules, entryPoints: libraryEntries, splitting: true });
@@ -175,7 +170,7 @@ writeFileSync(`${outdir}/check-ports.sh`, portScript.replace("@program@", embedd
 
 // The licenses of the bundled packages require us to ship their text. The SBOM uses this list too.
 const packages = new Set(
-  [command, daemon, workers, library, page, ...builtParts]
+  [command, daemon, workers, library, page, builtParts]
     .flatMap(({ metafile }) => Object.keys(metafile.inputs))
     .flatMap((file) => file.match(/^.*node_modules\/(@[^/]+\/)?[^/]+/)?.[0] ?? []),
 );

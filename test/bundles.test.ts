@@ -12,7 +12,7 @@ function loadedBy(file: string): string {
 }
 
 test("keeps zod, which is slow to load, out of the CLI, client and worker bundles", () => {
-  const commandLine = ["program.cjs", "plugins.cjs", "container-streams.js", "kernel.js", "lab.js"];
+  const commandLine = ["program.cjs", "plugins.cjs", "container-streams.cjs", "kernel.cjs", "lab.cjs"];
   const threads = ["dns-worker.js", "proxy-worker.js", "monitor-worker.js"];
   const files = [...commandLine, "client.js", ...threads, "daemon.cjs"];
   assert.deepEqual(
@@ -22,12 +22,12 @@ test("keeps zod, which is slow to load, out of the CLI, client and worker bundle
 });
 
 test("only the UI bundle contains the network map code", () => {
-  const files = ["program.cjs", "plugins.cjs", "lab.js", "daemon.cjs", "ui.js"];
+  const files = ["program.cjs", "plugins.cjs", "lab.cjs", "daemon.cjs", "ui.cjs"];
   assert.deepEqual(
     files.filter((file) => loadedBy(file).includes("digraph weft")),
-    ["ui.js"],
+    ["ui.cjs"],
   );
-  assert.doesNotMatch(loadedBy("ui.js"), /"(koffi|lmdb)"|dagre|preact/);
+  assert.doesNotMatch(loadedBy("ui.cjs"), /"(koffi|lmdb)"|dagre|preact/);
 });
 
 test("keeps the daemon's source small, because it stays in memory", () => {
@@ -37,7 +37,7 @@ test("keeps the daemon's source small, because it stays in memory", () => {
 });
 
 test("one process can load two bundles that make system calls", () => {
-  execFileSync(process.execPath, ["-e", 'import("./kernel.js").then(() => require("./daemon.cjs"))'], {
+  execFileSync(process.execPath, ["-e", 'require("./kernel.cjs"); require("./daemon.cjs")'], {
     cwd: builtFile("bundle"),
   });
 });

@@ -1,16 +1,15 @@
 import { chmodSync, existsSync, readFileSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
-import { dirname } from "node:path";
+import { dirname, join } from "node:path";
 import { Script } from "node:vm";
 
-/**
- * Wrapper parameters for bundles built by scripts/bundle.mjs. Bundles call `loadIt()` because `import()` in a
- * vm.Script is still experimental.
- */
-const parameters = "module, require, __filename, loadIt";
+interface Bundle<Exports = unknown> {
+  readonly exports: Exports;
+  readonly script: Script;
+}
 
-/** The exports of bundles that other bundles have imported, keyed by path, so that each runs only once. */
-const imported = new Map<string, unknown>();
+/** The bundles that other bundles have required, keyed by path, so that each runs only once. */
+export const requiredBundles = new Map<string, Bundle>();
 
 /** Returns the path of a bundle's code cache, which is specific to the V8 version and architecture. */
 export function codeCachePath(bundle: string): string {
@@ -21,26 +20,27 @@ export function codeCachePath(bundle: string): string {
  * Loads a CommonJS bundle from an absolute path, using the V8 code cache generated at build time
  * (https://v8.dev/blog/code-caching). Falls back to compiling the source if no cache matches.
  */
-export function loadBundle<Exports>(bundle: string): { readonly exports: Exports; readonly script: Script } {
+export function loadBundle<Exports>(bundle: string): Bundle<Exports> {
   const cache = codeCachePath(bundle);
-  const script = new Script(`(function (${parameters}) {${readFileSync(bundle, "utf8")}\n})`, {
+  const script = new Script(`(function (module, require, __filename) {${readFileSync(bundle, "utf8")}\n})`, {
     filename: bundle,
     ...(existsSync(cache) && { cachedData: readFileSync(cache) }),
   });
   const module = { exports: {} as Exports }; // filled by the bundle
   const require = createRequire(bundle);
-  const loadIt = async (name: string): Promise<unknown> => {
-    if (!name.endsWith(".cjs")) return import(name);
-    const path = require.resolve(name);
-    if (!imported.has(path)) {
-      const { exports, script } = loadBundle(path);
-      imported.set(path, exports);
-      if (script.cachedDataRejected !== false) saveCache(path, script);
-    }
-    return imported.get(path);
-  };
-  script.runInThisContext()(module, require, bundle, loadIt);
+  // scripts/bundle.mjs turns each `import()` of a source file into `require("./NAME.cjs")`.
+  const requireCached = (name: string): unknown =>
+    name.startsWith("./") ? requireBundle(join(dirname(bundle), name)) : require(name);
+  script.runInThisContext()(module, requireCached, bundle);
   return { exports: module.exports, script };
+}
+
+function requireBundle(path: string): unknown {
+  return requiredBundles.getOrInsertComputed(path, () => {
+    const bundle = loadBundle(path);
+    if (bundle.script.cachedDataRejected !== false) saveCache(path, bundle.script);
+    return bundle;
+  }).exports;
 }
 
 /**

@@ -35,11 +35,11 @@ test("the CLI can control a remote daemon over SSH without any native modules in
       // Only the daemon-side lazy chunks may depend on native modules.
       const bundle = path.dirname(program);
       const parts =
-        readFileSync(path.join(bundle, "program.cjs"), "utf8").match(/(?<=loadIt\("\.\/)[^"]+/g) ?? [];
+        readFileSync(path.join(bundle, "program.cjs"), "utf8").match(/(?<=require\("\.\/)[^"]+/g) ?? [];
       const failing: string[] = [];
       for (const part of new Set([...parts, "client.js"]))
         await import(path.join(bundle, part)).catch(() => failing.push(part));
-      assert.deepEqual(failing.sort(), ["container-streams.js", "daemon.cjs", "kernel.js", "lab.js"]);
+      assert.deepEqual(failing.sort(), ["container-streams.cjs", "daemon.cjs", "kernel.cjs", "lab.cjs"]);
     }),
   );
 });
