@@ -204,13 +204,18 @@ function tasksCommand(command: Command, context: CliContext): void {
     .argument("<service...>", "Names or IDs")
     .action(async (names: readonly string[], options: ListingOptions) => {
       const filters = withFilter(options, "service", names);
-      await printListing(context, taskListing, options, () => context.client.clusterTasks({ filters }));
-      if (options.format !== undefined || options.quiet) return;
-      const now = context.environment.now();
-      const [problems, services] = await Promise.all([
-        context.client.problems(),
-        Promise.all(names.map((name) => context.client.service(name))),
+      const { client } = context;
+      const printTasks = () =>
+        printListing(context, taskListing, options, () => client.clusterTasks({ filters }));
+      if (options.format !== undefined || options.quiet) return printTasks();
+      const details = Promise.all([
+        client.problems(),
+        Promise.all(names.map((name) => client.service(name))),
       ]);
+      details.catch(() => {}); // awaited below, unless the listing fails first
+      await printTasks();
+      const [problems, services] = await details;
+      const now = context.environment.now();
       for (const service of services) await context.print(scheduleText(service, now));
       const own = problems.filter(({ Services }) =>
         services.some(({ Spec }) => Services.includes(Spec.Name)),
