@@ -93,6 +93,7 @@ export const ciGroups: Readonly<Record<string, readonly string[]>> = {
   ],
   /** The new-user experience: documented commands and the Debian package. */
   release: [
+    "test/cli/ssh/shared-connection.full.test.ts",
     "test/packaging/deb.full.test.ts",
     "test/packaging/workflow.full.test.ts",
     "test/docs/readme-network.full.test.ts",

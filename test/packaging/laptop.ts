@@ -4,15 +4,19 @@ import { once } from "node:events";
 import {
   mkdirSync,
   mkdtempSync,
+  readdirSync,
   readFileSync,
+  readlinkSync,
   realpathSync,
   renameSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { tryRead } from "../../src/core/index.ts";
 import { type TestNetns, withNetns } from "../support/netns-fixture.ts";
 import { findProgram } from "../support/peers/programs.ts";
 import { bootSystemdHost, type SystemdHost } from "../support/peers/systemd-host.ts";
@@ -90,6 +94,7 @@ export async function withLaptop(
         });
       } finally {
         for (const host of booted) await host.close();
+        stopControlMasters(netns.laptop);
       }
     });
   } finally {
@@ -123,8 +128,18 @@ function plugIn(laptop: TestNetns, host: TestNetns, address: string): void {
     host.exec("ip", ...line.split(" "));
 }
 
+/** A shared connection outlives its command, and doesn't notice that an unplugged host is gone. */
+function stopControlMasters(laptop: TestNetns): void {
+  const namespace = `net:[${statSync(laptop.path).ino}]`;
+  for (const pid of readdirSync("/proc"))
+    tryRead(() => {
+      const isSsh = readFileSync(`/proc/${pid}/comm`, "utf8") === "ssh\n";
+      if (isSsh && readlinkSync(`/proc/${pid}/ns/net`) === namespace) process.kill(Number(pid), "SIGKILL");
+    });
+}
+
 function environmentOf(dir: string) {
-  return { PATH: `${dir}/bin:${dir}/.local/bin:/usr/bin:/bin`, HOME: dir };
+  return { PATH: `${dir}/bin:${dir}/.local/bin:/usr/bin:/bin`, HOME: dir, XDG_RUNTIME_DIR: dir };
 }
 
 function shellOf(netns: TestNetns, dir: string): Pick<Laptop, "start" | "run"> {

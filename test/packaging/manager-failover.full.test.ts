@@ -32,6 +32,7 @@ test("a context reaches another manager while its host is down", (t) =>
       assert.equal((await run(`SSH_ASKPASS=slow-user SSH_ASKPASS_REQUIRE=force weft ${self}`)).trim(), "a");
       await run("ssh-keygen -qp -f key -P secret -N ''");
 
+      await run("weft node ls"); // leaves a shared connection, which is about to go silent
       await run("ssh -o ControlMaster=yes -o ControlPersist=60 -S shared root@a true >/dev/null 2>&1");
       // The permanent neighbor entry keeps ARP from reporting the failure.
       await run("ip neigh change 192.0.2.1 dev switch nud permanent && ip link set to-a nomaster");

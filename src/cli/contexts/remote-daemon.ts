@@ -6,8 +6,9 @@
 import { WeftClient } from "../../api/client/index.ts";
 import { isWeftError, shellQuote, unlessAborted, WeftError } from "../../core/index.ts";
 import { printable } from "../messages/printable.ts";
+import { controlSocketFor } from "../ssh/control-socket.ts";
 import { parseSshAddress, type SshAddress } from "../ssh/ssh-address.ts";
-import { hasControlMaster, sshConfigOf } from "../ssh/ssh-config.ts";
+import { hasControlMaster, type SshConfig, sshConfigOf } from "../ssh/ssh-config.ts";
 import { connectCommand, SshConnection } from "../ssh/ssh-connection.ts";
 import { connectionFailure } from "../ssh/ssh-failure.ts";
 import { type SshEnvironment, SshProcess } from "../ssh/ssh-process.ts";
@@ -65,12 +66,16 @@ export class RemoteDaemon {
     throw connectionFailure(this.address, await (this.#ssh?.ended ?? new Promise<never>(() => {})));
   }
 
+  forgetLogin(): void {
+    this.#ssh?.forgetLogin();
+  }
+
   close(): void {
     this.#ssh?.close();
   }
 
   async #connectToHost(managers: readonly string[]): Promise<SshConnection> {
-    const connection = this.#start();
+    const connection = this.#start(sshConfigOf(this.address, this.#environment.env));
     const others = managers.filter((host) => host !== this.#host).map((host) => `-H ${shellQuote(host)}`);
     await connection.open().catch((error: unknown) => {
       if (others.length === 0 || !isWeftError(error)) throw error;
@@ -112,10 +117,13 @@ export class RemoteDaemon {
   async #connectToManager(): Promise<{ readonly connection: SshConnection; readonly view: ClusterView }> {
     const { env } = this.#environment;
     const config = sshConfigOf(this.address, env);
-    // ConnectTimeout doesn't cover a shared connection, which needs no login. It does cover the whole login
+    // ConnectTimeout doesn't cover the user's shared connection, which needs no login. It does cover the whole login
     // to a jump host, which may prompt.
     const isShared = config.hasControlPath && hasControlMaster(this.address, env);
-    const connection = this.#start(config.connectTimeout ?? (config.usesProxy ? undefined : connectTimeout));
+    const connection = this.#start(
+      config,
+      config.connectTimeout ?? (config.usesProxy ? undefined : connectTimeout),
+    );
     await (isShared ? this.#inTime(connection.open()) : connection.open());
     const view = await this.#view(connection);
     if (this.#isForeign(view)) throw this.#foreignError();
@@ -124,11 +132,13 @@ export class RemoteDaemon {
     return { connection, view };
   }
 
-  #start(connectTimeout?: number): SshConnection {
+  #start(config: SshConfig, connectTimeout?: number): SshConnection {
     const { address } = this;
     this.#ssh = new SshProcess(address, connectCommand(address), this.#environment, {
       isBatch: this.#isBatch,
       connectTimeout,
+      config,
+      controlSocket: controlSocketFor(config, this.#environment.env),
     });
     return new SshConnection(this.#ssh);
   }

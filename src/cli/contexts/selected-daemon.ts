@@ -113,6 +113,11 @@ export class SelectedDaemon {
     return this.#remote?.untilDisconnected() ?? new Promise(() => {});
   }
 
+  /** Makes the next command log in again instead of reusing this one's SSH connection, if any. */
+  forgetLogin(): void {
+    this.#remote?.forgetLogin();
+  }
+
   /** Stops the SSH process, if any. */
   close(): void {
     this.#remote?.close();

@@ -3,6 +3,7 @@ import { type Readable, Writable } from "node:stream";
 import { isatty } from "node:tty";
 import { type ClientOptions, PlanningClient, WeftClient } from "../../api/client/index.ts";
 import type { Created } from "../../api/index.ts";
+import { isWeftError } from "../../core/index.ts";
 import { SelectedDaemon } from "../contexts/selected-daemon.ts";
 import { linesText, type OutputLine } from "../messages/color.ts";
 import { ExitError, errorLine, UsageError } from "../messages/failures.ts";
@@ -126,6 +127,8 @@ export class CliContext {
 
   /** Prints a one-line error to stderr. Write failures are ignored, since they can't be reported. */
   printError(error: unknown): Promise<void> {
+    // This error tells the user to join a group, which only a new login would notice.
+    if (isWeftError(error, "READ_ONLY")) this.daemon.forgetLogin();
     return this.printErrorLines([`weft: ${errorLine(error)}`]);
   }
 

@@ -20,7 +20,6 @@ import {
 
 /** Runs on the remote host. Proxies connections from the SSH session to `socket` until `input` ends. */
 export async function serveConnections(socket: string, input: Readable, output: Writable): Promise<void> {
-  output.write(greeting);
   const files: UnnamedFile[] = [];
   const server = loadHttp2().createServer(sessionOptions);
   server.on("session", (session) => session.setLocalWindowSize(sessionWindowBytes));
@@ -30,6 +29,7 @@ export async function serveConnections(socket: string, input: Readable, output: 
     else if (route === fileRoute) void receiveFile(stream, files);
     else stream.respond({ ":status": 404 }, { endStream: true });
   });
+  output.write(greeting);
   const connection = connectionOver(input, output);
   server.emit("connection", connection);
   try {

@@ -42,14 +42,19 @@ export class SshConnection {
     return this.#session;
   }
 
-  /** Connects to the daemon. Throws SSH_FAILED, DAEMON_UNREACHABLE or DAEMON_FORBIDDEN. */
+  /**
+   * Connects to the daemon without waiting for it to accept, which would cost every request a round trip. Throws
+   * SSH_FAILED. The stream fails with SSH_FAILED, DAEMON_UNREACHABLE or DAEMON_FORBIDDEN.
+   */
   async connect(): Promise<Duplex> {
     const stream = await this.#request(socketRoute);
-    const headers = await this.#responseTo(stream);
+    stream.once("response", ({ [errnoHeader]: errno, [adviceHeader]: advice }) => {
+      if (errno === undefined) return;
+      if (isDenied(errno)) this.#ssh.forgetLogin();
+      stream.destroy(daemonFailure(this.#ssh.address, String(errno), String(advice)));
+    });
     // Disable writev: Node has sent freed memory when one call mixed strings and buffers, as node:http does.
-    if (headers[errnoHeader] === undefined) return Object.assign(stream, { _writev: null });
-    stream.destroy();
-    throw daemonFailure(this.#ssh.address, String(headers[errnoHeader]), String(headers[adviceHeader]));
+    return Object.assign(stream, { _writev: null });
   }
 
   /**
@@ -109,6 +114,10 @@ export class SshConnection {
       const { code, message } = connectionFailure(ssh.address, end);
       this.#failure ??= new WeftError(code, `${message}. The request may or may not have completed`);
       session.destroy(this.#failure);
+    });
+    // The helper sends its settings unasked, so waiting for them detects stray output without a round trip.
+    await once(session, "remoteSettings").catch((error: unknown) => {
+      throw this.#protocolError(error);
     });
     return session;
   }

@@ -1,8 +1,9 @@
 import type { ChildProcessWithoutNullStreams } from "node:child_process";
+import { existsSync } from "node:fs";
 import type { Readable, Writable } from "node:stream";
 import { printable } from "../messages/printable.ts";
 import { destinationOf, portOptionOf, type SshAddress } from "./ssh-address.ts";
-import { sshConfigOf } from "./ssh-config.ts";
+import { retireControlMaster, type SshConfig, sshConfigOf } from "./ssh-config.ts";
 import { loginFailure, needsPrompt, type SshExit } from "./ssh-failure.ts";
 
 /** The subset of the CLI environment needed to run ssh. */
@@ -29,6 +30,11 @@ const slowLoginMs = 1500;
 /** How long to drain stderr after ssh exits. A ProxyCommand may keep the pipe open. */
 const stderrDrainMs = 200;
 
+/** How long a shared connection stays open after its last command. */
+const persistSeconds = 60;
+/** How long a shared connection has to start a command. It outlives a reboot of the host or a change of network. */
+const reuseTimeoutMs = 3000;
+
 const exitSignals = ["SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM"] as const;
 /**
  * The running ssh processes. Each adds a signal listener, so any additional listeners must belong to the CLI
@@ -41,6 +47,10 @@ export interface SshOptions {
   readonly isBatch?: boolean;
   /** Seconds to wait for the server's first response. Authentication has no time limit. Default: 30. */
   readonly connectTimeout?: number | undefined;
+  /** The host's configuration, if the caller has already read it. */
+  readonly config?: SshConfig;
+  /** Shares the login through this socket. The remote command may then start twice, so it must wait for input. */
+  readonly controlSocket?: string | undefined;
 }
 
 /** Settings for one ssh invocation. */
@@ -49,31 +59,48 @@ interface Attempt {
   readonly isDetached: boolean;
   /** Fail instead of prompting (BatchMode). */
   readonly isBatch: boolean;
-  readonly options?: readonly string[];
+  /** Use an existing control master, and fail instead of logging in. */
+  readonly isReuse?: boolean;
+  readonly options: readonly string[];
+}
+
+/** Returns the attempts to make, in order. */
+function attemptsFor(
+  address: SshAddress,
+  environment: SshEnvironment,
+  options: SshOptions,
+): readonly [Attempt, ...Attempt[]] {
+  const logins = loginAttemptsFor(address, environment, options);
+  const { controlSocket } = options;
+  if (controlSocket === undefined || !existsSync(controlSocket)) return logins;
+  // If the master is unusable, ssh connects by itself, and might prompt while the time limit applies.
+  const noLogin = ["-S", controlSocket, "-o", "ProxyCommand=false"];
+  return [{ isDetached: true, isBatch: true, isReuse: true, options: noLogin }, ...logins];
 }
 
 /**
- * Returns the settings for the first ssh attempt and an optional interactive retry. ssh runs detached unless
- * it may need to prompt, because Ctrl-C in the foreground would kill the connection before weft could forward
- * the signal to the remote process.
+ * Returns the settings for the first login and an optional interactive retry. ssh runs detached unless it may
+ * need to prompt, because Ctrl-C in the foreground would kill the connection before weft could forward the
+ * signal to the remote process.
  */
-function attemptsFor(
+function loginAttemptsFor(
   address: SshAddress,
   { env, hasTerminal }: SshEnvironment,
-  isBatch: boolean,
-): readonly [Attempt, Attempt?] {
-  const inForeground = { isDetached: false, isBatch };
+  { isBatch = false, config, controlSocket }: SshOptions,
+): readonly [Attempt, ...Attempt[]] {
+  const options =
+    controlSocket === undefined
+      ? []
+      : ["-S", controlSocket, "-o", "ControlMaster=auto", "-o", `ControlPersist=${persistSeconds}`];
+  const inForeground = { isDetached: false, isBatch, options };
   if (process.platform === "win32") return [inForeground];
-  if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch }];
-  const { usesProxy, isTransientMaster } = sshConfigOf(address, env);
-  const options = isTransientMaster ? ["-o", "ControlMaster=no"] : [];
+  if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch, options }];
+  const { usesProxy, isTransientMaster } = config ?? sshConfigOf(address, env);
+  if (isTransientMaster) options.push("-o", "ControlMaster=no");
   // A jump host's ssh doesn't inherit BatchMode. Without a terminal, it would send empty passwords and could
   // lock the user out.
-  if (usesProxy) return [{ ...inForeground, options }];
-  return [
-    { isDetached: true, isBatch: true, options },
-    { ...inForeground, options },
-  ];
+  if (usesProxy) return [inForeground];
+  return [{ isDetached: true, isBatch: true, options }, inForeground];
 }
 
 /** An ssh child process running one remote command. It is killed when the CLI exits. */
@@ -82,29 +109,26 @@ export class SshProcess {
   readonly #command: string;
   readonly #environment: SshEnvironment;
   readonly #connectTimeout: number;
-  readonly #secondAttempt: Attempt | undefined;
+  readonly #controlSocket: string | undefined;
+  readonly #attempts: readonly Attempt[];
   #child: ChildProcessWithoutNullStreams;
   #ended: Promise<SshExit>;
   #errors = "";
   #isLoggedIn = false;
 
   /** `command` is run by the remote shell. */
-  constructor(
-    address: SshAddress,
-    command: string,
-    environment: SshEnvironment,
-    { isBatch = false, connectTimeout = 30 }: SshOptions = {},
-  ) {
-    const [first, second] = attemptsFor(address, environment, isBatch);
+  constructor(address: SshAddress, command: string, environment: SshEnvironment, options: SshOptions = {}) {
+    const attempts = attemptsFor(address, environment, options);
     this.address = address;
     this.#command = command;
     this.#environment = environment;
-    this.#connectTimeout = connectTimeout;
-    this.#secondAttempt = second;
+    this.#connectTimeout = options.connectTimeout ?? 30;
+    this.#controlSocket = options.controlSocket;
+    this.#attempts = attempts;
     // Add the listeners before spawning, so that a signal can't orphan ssh. They must run first, because
     // other listeners may remove themselves.
     for (const signal of exitSignals) process.prependListener(signal, this.#onSignal);
-    [this.#child, this.#ended] = this.#start(first);
+    [this.#child, this.#ended] = this.#start(attempts[0]);
     running.add(this);
     process.on("exit", this.close);
   }
@@ -133,20 +157,27 @@ export class SshProcess {
 
   /** Waits until the remote command prints `greeting`, discarding earlier output. Throws SSH_FAILED. */
   async login(greeting: string): Promise<void> {
-    const untilGreeted = () => this.readUntil(greeting).finally(this.#showSlowLogin());
-    let read = await untilGreeted();
-    if (
-      !read.isFound &&
-      this.#secondAttempt !== undefined &&
-      needsPrompt(await this.ended) &&
-      !this.isClosed
-    ) {
-      [this.#child, this.#ended] = this.#start(this.#secondAttempt);
-      read = await untilGreeted();
+    for (const [index, { isReuse }] of this.#attempts.entries()) {
+      using _limit = isReuse ? setTimeout(() => this.#kill(), reuseTimeoutMs) : undefined;
+      const read = await this.readUntil(greeting).finally(this.#showSlowLogin());
+      if (read.isFound) break;
+      const exit = await this.ended;
+      if (!this.isClosed) this.forgetLogin();
+      const next = this.#attempts[index + 1];
+      if (next === undefined || this.isClosed || !(isReuse || needsPrompt(exit)))
+        throw loginFailure(this.address, exit, read.text);
+      this.#kill();
+      [this.#child, this.#ended] = this.#start(next);
     }
-    if (!read.isFound) throw loginFailure(this.address, await this.ended, read.text);
     this.#isLoggedIn = true;
     this.#errors = "";
+  }
+
+  /** Makes the next command log in again, which is how a user's new groups take effect. */
+  forgetLogin(): void {
+    const socket = this.#controlSocket;
+    if (socket !== undefined && existsSync(socket))
+      retireControlMaster(socket, this.address, this.#environment.env);
   }
 
   /** Returns the text before the ASCII `marker` or EOF, leaving the rest in {@link output}. */
@@ -172,14 +203,19 @@ export class SshProcess {
     running.delete(this);
     process.off("exit", this.close);
     for (const signal of exitSignals) process.off(signal, this.#onSignal);
+    this.#kill();
+  };
+
+  /** Also closes the pipes, which a control master would keep open. */
+  #kill(): void {
     this.#child.kill("SIGTERM");
     for (const pipe of [this.#child.stdin, this.#child.stdout, this.#child.stderr]) pipe.destroy();
-  };
+  }
 
   #start({
     isDetached,
     isBatch,
-    options: extra = [],
+    options: extra,
   }: Attempt): [ChildProcessWithoutNullStreams, Promise<SshExit>] {
     const { spawn } = process.getBuiltinModule("node:child_process"); // lazy, to keep plugin startup fast
     const options = [

@@ -9,7 +9,7 @@ export interface FakeSsh {
   readonly dir: string;
   /** Environment that puts the fake on PATH. */
   readonly env: { readonly PATH: string; readonly HOME: string };
-  /** Returns the PID and arguments of each ssh invocation. */
+  /** Returns the PID and arguments of each ssh invocation, except for `ssh -G`. */
   readonly logins: () => readonly { readonly pid: number; readonly args: string }[];
   /** Puts a shell script on the PATH. */
   readonly addProgram: (name: string, script: string) => void;
@@ -24,7 +24,11 @@ export function withFakeSsh(before: string, work: (ssh: FakeSsh) => Promise<void
       writeFileSync(path.join(bin, name), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
     addProgram(
       "ssh",
-      `printf '%s\\n' "$$ $*" >> ${log}\n${before}\nfor command; do :; done\nexec sh -c "exec $command"`,
+      `[ "$1" = -G ] || printf '%s\\n' "$$ $*" >> ${log}
+      ${before}
+      [ "$1" = -G ] && exit
+      for command; do :; done
+      exec sh -c "exec $command"`,
     );
     addProgram("weft", `exec ${process.execPath} -- ${weftProgram} "$@"`);
     const logins = () =>

@@ -13,6 +13,8 @@ import { connectCommand, SshConnection } from "../../../src/cli/ssh/ssh-connecti
 import { SshProcess } from "../../../src/cli/ssh/ssh-process.ts";
 import { fakeService, sampleNetwork } from "../../api/fake-service.ts";
 import { withServer } from "../../api/http-fixture.ts";
+import { until } from "../../e2e/until.ts";
+import { weftAt } from "../cli-fixture.ts";
 import { withFakeSsh } from "./fake-ssh.ts";
 
 /** Runs `work` with a fake SSH connection to `socket`. The remote shell prints a login banner. */
@@ -55,7 +57,7 @@ test("multiplexes concurrent requests and file uploads over one SSH session", ()
 
 test("streams multiplexed over SSH behave like independent sockets", () =>
   withConnection(undefined, async (connection, socket, ssh) => {
-    await assert.rejects(connection.connect(), {
+    await assert.rejects(new WeftClient({ name: "east", connect: () => connection.connect() }).networks(), {
       code: "DAEMON_UNREACHABLE",
       message: /^cannot reach the daemon at ssh:\/\/me@east\/.*On that host, start it with `weft up`$/,
     });
@@ -86,3 +88,27 @@ test("streams multiplexed over SSH behave like independent sockets", () =>
       server.close();
     }
   }));
+
+test("sends a request without waiting for a round trip", () => {
+  const { service, calls } = fakeService();
+  return withServer(service, ({ socketPath }) =>
+    withConnection(socketPath, async (connection, _socket, ssh) => {
+      await connection.open();
+      ssh.output.pause();
+      const client = new WeftClient({ name: "east", connect: () => connection.connect() });
+      const response = client.initCluster({ AdvertiseAddr: "a" });
+      await until("the request arrives while the client receives nothing", () => calls.length > 0);
+      ssh.output.resume();
+      await response;
+    }),
+  );
+});
+
+test("reports output that the remote shell adds to the session", () =>
+  withFakeSsh(
+    String.raw`[ "$1" = -G ] && exit; printf '\nweft-connect 1\nYou have new mail.\n'; exec sleep 600`,
+    async ({ env }) => {
+      const { stderr } = await weftAt("ssh://east", ["ps"], { env });
+      assert.match(stderr, /^weft: invalid data received from east .* shell profile/);
+    },
+  ));

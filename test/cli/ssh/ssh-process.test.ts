@@ -38,7 +38,7 @@ test("runs ssh with forwarding disabled and leaves the user's host key settings 
   }));
 
 test("stops a pending ssh login when weft is interrupted", () =>
-  withFakeSsh("exec sleep 600", async ({ env, logins }) => {
+  withFakeSsh('[ "$1" = -G ] || exec sleep 600', async ({ env, logins }) => {
     const weft = spawn(process.execPath, [weftProgram, "-H", "ssh://east", "ps"], {
       env,
       stdio: "ignore",
@@ -116,7 +116,7 @@ test("disables ControlMaster unless ControlPersist is set", async () => {
         };
         const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment);
         await assert.rejects(ssh.login("hello").finally(ssh.close));
-        assert.equal(logins()[1]?.args.includes("ControlMaster=no"), isDisabled);
+        assert.equal(logins()[0]?.args.includes("ControlMaster=no"), isDisabled);
       },
     );
 });
