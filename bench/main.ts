@@ -17,6 +17,7 @@ import {
   manyNodes,
   manyNodesPart,
 } from "./cluster-scale.ts";
+import { commands, commandsPart } from "./commands.ts";
 import { conflictProbe, conflictProbePart, conflictProbeTable } from "./conflict-probe.ts";
 import { type ControlPlaneFigures, controlPlane } from "./control-plane.ts";
 import { daemonFigures, daemonPart } from "./daemon/daemon.ts";
@@ -85,6 +86,7 @@ const allParts = [
   ...Object.values(largeClusterParts),
   tracePart,
   statusPart,
+  commandsPart,
   attemptsPart,
   portForwardPart,
   volumeCopyPart,
@@ -170,6 +172,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(manyNetworksPart) && (await manyNetworks())),
   ...(parts.has(tracePart) && (await traces())),
   ...(parts.has(statusPart) && (await statusCost())),
+  ...(parts.has(commandsPart) && (await commands(rounds))),
   ...(parts.has(attemptsPart) && (await attempts())),
   ...(parts.has(volumeCopyPart) && (await volumeCopy(rounds))),
   ...(parts.has(portForwardPart) && (await portForward())),
