@@ -85,7 +85,7 @@ function withStandaloneHosts(
 }
 
 /** Returns a host's daemons and container monitors: every process except its init and the containers. */
-function daemonsUnder(pid: number): readonly number[] {
+export function daemonsUnder(pid: number): readonly number[] {
   return processesUnder(pid, /^\S*(dockerd|containerd[\w-]*|conmon)\0|\0daemon\0/);
 }
 

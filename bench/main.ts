@@ -35,6 +35,7 @@ import { images, imagesPart } from "./images.ts";
 import { largeCluster, largeClusterParts } from "./large-cluster/large-cluster.ts";
 import { placement, placementPart } from "./large-cluster/placement.ts";
 import { idleTraffic, idleTrafficPart, taskRace, taskRacePart } from "./large-cluster/task-race.ts";
+import { logs, logsPart } from "./logs.ts";
 import { managersPart, severalManagers } from "./managers.ts";
 import type { Timing } from "./measure.ts";
 import { outages, outagesPart } from "./outages.ts";
@@ -87,6 +88,7 @@ const allParts = [
   tracePart,
   statusPart,
   commandsPart,
+  logsPart,
   attemptsPart,
   portForwardPart,
   volumeCopyPart,
@@ -173,6 +175,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(tracePart) && (await traces())),
   ...(parts.has(statusPart) && (await statusCost())),
   ...(parts.has(commandsPart) && (await commands(rounds))),
+  ...(parts.has(logsPart) && (await logs(rounds))),
   ...(parts.has(attemptsPart) && (await attempts())),
   ...(parts.has(volumeCopyPart) && (await volumeCopy(rounds))),
   ...(parts.has(portForwardPart) && (await portForward())),

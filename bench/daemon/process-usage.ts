@@ -6,12 +6,13 @@ export function rssOf(pid: number): number {
   return megabytes(readFileSync(`/proc/${pid}/status`, "utf8"), "VmRSS");
 }
 
-/** Returns the CPU time of a process's threads in ms (utime and stime in proc_pid_stat(5)). */
-export function cpuTimeOf(pid: number): number {
+/** Returns the CPU time in ms of a process's threads, or of its exited children (proc_pid_stat(5)). */
+export function cpuTimeOf(pid: number, whose: "own" | "children" = "own"): number {
   const msPerTick = 10;
   const stat = readFileSync(`/proc/${pid}/stat`, "utf8");
   const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  return (Number(fields[11]) + Number(fields[12])) * msPerTick;
+  const [user, system] = fields.slice(whose === "own" ? 11 : 13);
+  return (Number(user) + Number(system)) * msPerTick;
 }
 
 /** Returns the PIDs of the daemon's conmon processes. */
