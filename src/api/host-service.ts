@@ -102,6 +102,8 @@ export interface LogQuery {
   readonly since?: string | undefined;
   /** End time (exclusive), in the same formats as `since`. */
   readonly until?: string | undefined;
+  /** Include a line that `tail` or `since` cuts through, instead of omitting it. */
+  readonly includesCutLines?: boolean;
   /** Keep streaming until the container exits or `signal` fires. */
   readonly follow: boolean;
   readonly signal: AbortSignal;

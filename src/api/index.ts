@@ -6,7 +6,7 @@ export { type BundleSources, bundleParts } from "./bundle-sections.ts";
 export { channelOptions, channelPaths, widenWindow } from "./channel-protocol.ts";
 
 export { errorOfResponse } from "./client/connection.ts";
-export { type LogLine as LogPiece, linesOf, logLinesOf } from "./client/lines.ts";
+export { type LogLine as LogPiece, lineBatchesOf, linesOf, logBatchesOf } from "./client/lines.ts";
 export { type Bytes, serveTransfer, transfer } from "./client/transfer.ts";
 export { containerLabel } from "./container-label.ts";
 export { parseSchedule, type Timetable } from "./cron.ts";

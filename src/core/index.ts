@@ -6,6 +6,7 @@ export { abortOnDispose } from "./abort.ts";
 export * from "./address.ts";
 export * from "./address-selector.ts";
 export * from "./architecture.ts";
+export * from "./batches.ts";
 export * from "./client-only.ts";
 export * from "./clock.ts";
 export type { DaemonLog } from "./daemon-log.ts";

@@ -3,7 +3,7 @@ import { WeftError } from "../../core/index.ts";
 import { type Call, requestOf } from "./build-request.ts";
 import { Channel } from "./channel.ts";
 import { ApiConnection, type ApiRequest, type DaemonAddress } from "./connection.ts";
-import { linesOf, textOf } from "./lines.ts";
+import { lineBatchesOf, textOf } from "./lines.ts";
 
 export type ClientOptions = DaemonAddress & {
   /** Aborts all of this client's requests and streams. The daemon still finishes changes in progress. */
@@ -29,7 +29,7 @@ export class BaseClient {
   }
 
   protected async *lines<T>(...call: Call): AsyncGenerator<T> {
-    for await (const line of linesOf(this.bytes(...call))) yield parse(line);
+    for await (const lines of lineBatchesOf(this.bytes(...call))) for (const line of lines) yield parse(line);
   }
 
   protected async *bytes(...call: Call): AsyncGenerator<Uint8Array> {

@@ -1,4 +1,4 @@
-import { WeftError } from "../../core/index.ts";
+import { eachLine, mapBatch, WeftError } from "../../core/index.ts";
 
 /** Size limit for a response or a streamed line. The daemon may run on a less trusted host. */
 const maxBytes = 256 * 1024 * 1024;
@@ -21,10 +21,15 @@ export async function textOf(body: AsyncIterable<Uint8Array>): Promise<string> {
 }
 
 /** Splits a UTF-8 stream into non-empty lines, without newlines. The final newline is optional. */
-export async function* linesOf(
+export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+  for await (const lines of lineBatchesOf(chunks)) yield* lines;
+}
+
+/** Like {@link linesOf}, but yields the lines of each chunk together. */
+export async function* lineBatchesOf(
   chunks: AsyncIterable<Uint8Array>,
   maxLength = maxBytes,
-): AsyncGenerator<string> {
+): AsyncGenerator<readonly string[]> {
   const decoder = new TextDecoder();
   let rest = "";
   for await (const chunk of chunks) {
@@ -33,10 +38,10 @@ export async function* linesOf(
     const lines = [rest + first, ...others];
     rest = lines.pop() ?? "";
     checkLength(rest.length, maxLength);
-    for (const line of lines) if (line !== "") yield line;
+    yield lines.filter((line) => line !== "");
   }
   rest += decoder.decode();
-  if (rest !== "") yield rest;
+  if (rest !== "") yield [rest];
 }
 
 /** A full or partial line of container output. */
@@ -55,15 +60,16 @@ const format = /^(\S+) (stdout|stderr) ([FP])(\S*) /;
 
 /** Parses the CRI log format. Lines may span chunks. Throws INVALID_RESPONSE on a malformed line. */
 export async function* logLinesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<LogLine> {
+  for await (const lines of logBatchesOf(chunks)) yield* lines;
+}
+
+/** Like {@link logLinesOf}, but yields the lines of each chunk together. @internal */
+export async function* logBatchesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<readonly LogLine[]> {
   let rest = Buffer.alloc(0);
   for await (const chunk of chunks) {
     const text = Buffer.concat([rest, chunk]);
-    let from = 0;
-    for (let end = text.indexOf(newline); end >= 0; end = text.indexOf(newline, from)) {
-      yield parseLogLine(text.subarray(from, end + 1));
-      from = end + 1;
-    }
-    rest = text.subarray(from);
+    yield* mapBatch(eachLine(text), parseLogLine);
+    rest = text.subarray(text.lastIndexOf(newline) + 1);
     checkLength(rest.length);
   }
 }

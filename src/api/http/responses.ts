@@ -1,5 +1,6 @@
 import type { ServerResponse } from "node:http";
 import {
+  Batcher,
   drained,
   type ErrorCode,
   type ErrorKind,
@@ -133,9 +134,14 @@ export async function sendLines(
   using heartbeat = setInterval(() => {
     if (!outgoing.writableNeedDrain) outgoing.write("\n");
   }, heartbeatMs);
-  for await (const item of items) {
-    if (!(await send(outgoing, `${jsonText(item)}\n`))) return;
+  await using lines = new Batcher<string>((batch) => {
     heartbeat.refresh();
+    return send(outgoing, batch.join(""));
+  });
+  for await (const item of items) {
+    const line = `${jsonText(item)}\n`;
+    await lines.add(line, line.length);
+    if (outgoing.destroyed) return;
   }
 }
 

@@ -1,6 +1,7 @@
 import type { Command } from "commander";
 import type { Event, Filters } from "../../api/index.ts";
 import type { CliContext } from "../framework/context.ts";
+import { StreamPrinter } from "../framework/stream-printer.ts";
 import { collectFilters } from "../framework/weft-command.ts";
 import { printable } from "../messages/printable.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
@@ -24,8 +25,9 @@ export function eventsCommand(command: Command, context: CliContext): void {
     .addHelpText("after", `\nOn a manager, shows events for the whole cluster.${timeFormats}`)
     .action(async ({ since, until, filter = {}, format }: EventsOptions) => {
       const render = objectRenderer(format, eventLine, printable);
+      await using printer = new StreamPrinter(context.environment);
       for await (const event of context.client.events({ since, until, filters: filter }))
-        await context.print(render(event));
+        await printer.print(printable(render(event), "\t\n"));
     });
 }
 

@@ -3,6 +3,7 @@ import type { Flow, FlowEnd, FlowReport } from "../../api/index.ts";
 import { shortTaskName } from "../../api/status/index.ts";
 import { byteSizeText } from "../../core/index.ts";
 import type { CliContext } from "../framework/context.ts";
+import { StreamPrinter } from "../framework/stream-printer.ts";
 import { printable } from "../messages/printable.ts";
 import { alignColumns } from "../text/listing.ts";
 import { addFormatOption, objectRenderer } from "../text/template.ts";
@@ -34,10 +35,11 @@ export function flowsCommand(command: Command, context: CliContext): void {
       const isTable = format === undefined && query.follow !== true;
       const flows: Flow[] = [];
       if (format === undefined && !isTable) await context.print(lineOf(header));
+      await using printer = new StreamPrinter(context.environment);
       for await (const report of context.client.flows(query)) {
         if (report.Type !== "flow") await warnIfFlowsMissing(context, report);
         else if (isTable) flows.push(report);
-        else await context.print(render(report));
+        else await printer.print(printable(render(report), "\t\n"));
       }
       if (isTable) await context.print(flowTable(flows));
     });

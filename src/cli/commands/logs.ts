@@ -1,8 +1,9 @@
 import type { Command } from "commander";
-import { logLinesOf, type WeftClient } from "../../api/client/index.ts";
+import { logBatchesOf, type WeftClient } from "../../api/client/index.ts";
 import { parseTime } from "../../core/index.ts";
 import { withContainerOrAnyTask } from "../foreground/resolve-task.ts";
-import { type CliContext, write } from "../framework/context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { StreamPrinter } from "../framework/stream-printer.ts";
 import { count } from "../framework/weft-command.ts";
 import { UsageError } from "../messages/failures.ts";
 import { taskOutputLine } from "../text/task-output.ts";
@@ -44,17 +45,17 @@ export function addLogOptions(command: Command): Command {
 }
 
 async function printLogs(context: CliContext, name: string, options: LogsOptions): Promise<void> {
-  const { stdout, stderr } = context.environment;
   const { follow = false, tail, timestamps = false, since, until } = options;
   const output = context.client.logs(name, { follow, tail, since, until });
   /** Tracks which streams are mid-line, so that continuations don't get a timestamp. */
   const isPartial = { stdout: false, stderr: false };
-  for await (const { time, stream, text } of logLinesOf(output)) {
-    const target = stream === "stderr" ? stderr : stdout;
-    if (timestamps && !isPartial[stream]) await write(target, `${time} `);
-    isPartial[stream] = text.at(-1) !== 0x0a;
-    await write(target, text);
-  }
+  await using printer = new StreamPrinter(context.environment);
+  for await (const lines of logBatchesOf(output))
+    for (const { time, stream, text } of lines) {
+      if (timestamps && !isPartial[stream]) await printer.print(`${time} `, stream);
+      isPartial[stream] = text.at(-1) !== 0x0a;
+      await printer.print(text, stream);
+    }
 }
 
 /** Fetches the logs from the task's node, like `weft service logs --raw`. */
@@ -70,9 +71,10 @@ async function printRemoteLogs(
     );
   const end = until === undefined ? Number.POSITIVE_INFINITY : parseTime("until", until, environment.now());
   const terminals = environment.terminals();
+  await using printer = new StreamPrinter(environment);
   for await (const line of client.serviceLogs(await newestTaskIn(client, name), { follow, since, tail })) {
     const style = { timestamps, isRaw: true, isTerminal: terminals[line.Stream] };
-    if (!(Date.parse(line.Time) > end)) await write(environment[line.Stream], taskOutputLine(line, style));
+    if (!(Date.parse(line.Time) > end)) await printer.print(taskOutputLine(line, style), line.Stream);
   }
 }
 

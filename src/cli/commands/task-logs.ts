@@ -1,6 +1,7 @@
 // Shared by `weft service logs` and `weft stack logs`.
 import type { Command } from "commander";
-import { type CliContext, write } from "../framework/context.ts";
+import type { CliContext } from "../framework/context.ts";
+import { StreamPrinter } from "../framework/stream-printer.ts";
 import { taskOutputLine } from "../text/task-output.ts";
 import { addLogOptions, type LogsOptions } from "./logs.ts";
 
@@ -20,9 +21,9 @@ export async function printTaskLogs(
   { follow = false, tail, timestamps = false, since, raw = false }: TaskLogOptions,
 ): Promise<void> {
   const terminals = environment.terminals();
-  for await (const line of client.serviceLogs(services.join(","), { follow, since, tail }))
-    await write(
-      environment[line.Stream],
-      taskOutputLine(line, { timestamps, isRaw: raw, isTerminal: terminals[line.Stream] }),
-    );
+  await using printer = new StreamPrinter(environment);
+  for await (const line of client.serviceLogs(services.join(","), { follow, since, tail })) {
+    const style = { timestamps, isRaw: raw, isTerminal: terminals[line.Stream] };
+    await printer.print(taskOutputLine(line, style), line.Stream);
+  }
 }

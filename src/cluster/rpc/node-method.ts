@@ -2,8 +2,8 @@
 
 import type { Duplex } from "node:stream";
 import * as z from "zod";
-import { linesOf } from "../../api/index.ts";
-import { messageOf, parseUntrustedJson } from "../../core/index.ts";
+import { lineBatchesOf } from "../../api/index.ts";
+import { mapBatch, messageOf, parseUntrustedJson } from "../../core/index.ts";
 import { maxMessageLength } from "../protocol.ts";
 import { closeSignal, writeLine } from "./stream.ts";
 
@@ -62,14 +62,14 @@ export async function writeResponse<Body, Item>(
   stream.end();
 }
 
-/** Yields a response's items. Throws if the handler or the stream fails, or if the response is invalid. */
+/** Yields a response's items in batches. Throws if the handler or the stream fails, or if the response is invalid. */
 export async function* readResponse<Item>(
   stream: Duplex,
   { item: schema, maxItemBytes = 512 * 1024 }: Pick<NodeMethod<unknown, Item>, "item" | "maxItemBytes">,
   limits: ResponseLimits | undefined,
-): AsyncIterable<Item> {
+): AsyncIterable<readonly Item[]> {
   const size = { items: 0, bytes: 0 };
-  for await (const line of linesOf(stream, maxItemBytes)) {
+  const parse = (line: string) => {
     size.items++;
     size.bytes += line.length;
     for (const unit of ["items", "bytes"] as const)
@@ -80,6 +80,7 @@ export async function* readResponse<Item>(
     const parsed = schema.safeParse(item);
     if (!parsed.success)
       throw new Error("invalid response (the node may be running a different weft version)");
-    yield parsed.data;
-  }
+    return parsed.data;
+  };
+  for await (const lines of lineBatchesOf(stream, maxItemBytes)) yield* mapBatch(lines, parse);
 }

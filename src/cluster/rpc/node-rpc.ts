@@ -245,10 +245,10 @@ export class NodeRpc {
       try {
         const stream = await this.#open({ node, name: method.name, body }, timer, signal);
         isOutageReported = false;
-        for await (const item of readResponse(stream, method, limits)) {
-          body = method.resume?.(body, item) ?? body;
+        for await (const items of readResponse(stream, method, limits)) {
+          for (const item of items) body = method.resume?.(body, item) ?? body;
           if (limits === undefined) timer.since = paused; // a slow reader is not the node's fault
-          yield { node, items: [item], isLast: false };
+          yield { node, items, isLast: false };
           if (limits === undefined) timer.since = clock.monotonic();
         }
         return yield { node, items: [], isLast: true };

@@ -1,7 +1,10 @@
 import { type FSWatcher, watch } from "node:fs";
 import { type FileHandle, open, stat } from "node:fs/promises";
 import { basename, dirname } from "node:path";
+import { eachLine } from "../../core/index.ts";
+import { blocksAfter, entriesBetween, headerOf, type LogFile, timeOf } from "./log-entries.ts";
 import { logGenerations } from "./log-rotation.ts";
+import { findStart, openLineAt } from "./log-start.ts";
 
 /** Selects the part of a log to read. @experimental */
 export interface LogOptions {
@@ -11,6 +14,8 @@ export interface LogOptions {
   readonly since?: number | undefined;
   /** Skip lines at or after this Unix time in milliseconds. */
   readonly until?: number | undefined;
+  /** Include a line that `tail` or `since` cuts through, instead of omitting it. @internal */
+  readonly includesCutLines?: boolean | undefined;
   /** Keep streaming new lines until `ended` settles or `signal` is aborted. */
   readonly follow?: boolean;
   /** Settles when the container exits. The reader then stops after the last line. */
@@ -19,17 +24,8 @@ export interface LogOptions {
   readonly signal?: AbortSignal;
 }
 
-interface LogFile {
-  readonly file: FileHandle;
-  /** If the preceding file is missing, the log entry that says so. */
-  readonly gap: Buffer | undefined;
-}
-
 /** The streams that are in the middle of a line. */
 type OpenLines = Set<string>;
-
-const chunkBytes = 65_536;
-const newline = 0x0a;
 
 /**
  * Reads a container's log, which conmon writes in the Kubernetes CRI format: `TIME stdout|stderr F|P TEXT`. P
@@ -41,32 +37,50 @@ const newline = 0x0a;
  * @experimental
  */
 export async function* readLog(path: string, options: LogOptions = {}): AsyncGenerator<Buffer, void> {
-  const { tail, until, follow = false, signal } = options;
+  const { tail, since, until, follow = false, signal } = options;
   const files: LogFile[] = [];
   let changes: LogWatcher | undefined;
   try {
     let generation = await openNewer(path, 0, files);
     if (follow) changes = new LogWatcher(path, options);
-    const start = tail === undefined ? undefined : await skipToTail(files, tail);
-    const skipped: OpenLines = new Set(start?.open);
-    let offset = start?.at ?? 0;
-    for (let file = files[0]?.file; file !== undefined; file = files[0]?.file) {
+    const isFromBeginning = tail === undefined && since === undefined;
+    const start = isFromBeginning ? { index: 0, at: 0 } : await findStart(files, { tail, since });
+    const skipped: OpenLines = new Set();
+    // Whether `start` cuts through a line is only looked up once its stream appears, because it can take a long read.
+    const unchecked = new Set(isFromBeginning ? [] : ["stdout", "stderr"]);
+    async function* handleCutLines(streams: readonly string[]) {
+      for (const stream of streams) {
+        unchecked.delete(stream);
+        const lineStart = await openLineAt(files, start, stream);
+        if (lineStart === undefined) continue;
+        if (options.includesCutLines) yield* entriesBetween(files, lineStart, start, stream);
+        else skipped.add(stream);
+      }
+    }
+    let { index, at: offset } = start;
+    for (let file = files[index]?.file; file !== undefined; file = files[index]?.file) {
       // Check for the end before reading, so that the container's final lines aren't missed.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
-      const isReplaced = files.length > 1 || (await isRotated(file, path));
-      for await (const { lines, end } of wholeEntries(file, offset)) {
+      const isReplaced = index < files.length - 1 || (await isRotated(file, path));
+      for await (const { entries, end } of blocksAfter(file, offset)) {
         if (signal?.aborted) return;
         offset = end;
-        const wanted = selectLines(lines, options, skipped);
+        yield* handleCutLines([...unchecked].filter((stream) => entries.includes(` ${stream} `)));
+        const wanted = selectLines(entries, options, skipped);
         if (wanted.length > 0) yield wanted;
-        if (until !== undefined && wanted.length === 0 && isPast(lines, until)) return;
+        // Entries are in time order, so the first decides.
+        if (until !== undefined && wanted.length === 0 && timeOf(entries) >= until) return;
       }
       if (isReplaced) {
-        if (files.length === 1) generation = await openNewer(path, generation, files);
-        await files.shift()?.file.close();
-        offset = 0;
-        const gap = files[0]?.gap && selectLines(files[0].gap, options, new Set());
+        const isNewest = index === files.length - 1;
+        // This can't wait past a gap, or keep files open that rotation deletes.
+        if (isNewest || files[index + 1]?.gap) yield* handleCutLines([...unchecked]);
+        if (isNewest) generation = await openNewer(path, generation, files);
+        [index, offset] = [index + 1, 0];
+        if (unchecked.size === 0) for (; index > 0; index--) await files.shift()?.file.close();
+        const notice = files[index]?.gap;
+        const gap = notice && selectLines(notice, options, new Set());
         if (gap?.length) yield gap;
       } else if (isLast) return;
       else await change;
@@ -105,44 +119,6 @@ async function isRotated(file: FileHandle, path: string): Promise<boolean> {
   return current !== undefined && current.ino !== own.ino;
 }
 
-/** Yields blocks of whole lines, starting at `offset`. `end` is the offset after the block. */
-async function* wholeEntries(file: FileHandle, offset: number) {
-  let rest = Buffer.alloc(0);
-  for (let at = offset; ;) {
-    const chunk = Buffer.allocUnsafe(chunkBytes);
-    const { bytesRead } = await file.read(chunk, 0, chunkBytes, at);
-    if (bytesRead === 0) return;
-    at += bytesRead;
-    const text = Buffer.concat([rest, chunk.subarray(0, bytesRead)]);
-    const length = text.lastIndexOf(newline) + 1;
-    rest = text.subarray(length);
-    if (length > 0) yield { lines: text.subarray(0, length), end: at - rest.length };
-  }
-}
-
-/** Skips to the last `count` lines. Drops older files, and returns the offset and open lines in `files[0]`. */
-async function skipToTail(files: LogFile[], count: number) {
-  const starts: { readonly index: number; readonly at: number; readonly open: readonly string[] }[] = [];
-  const open: OpenLines = new Set();
-  let at = 0;
-  for (const [index, { file }] of files.entries()) {
-    at = 0;
-    for await (const { lines } of wholeEntries(file, 0)) {
-      for (const line of eachLine(lines)) {
-        const { stream, isFull } = headerOf(line);
-        if (!open.has(stream)) starts.push({ index, at, open: [...open] });
-        if (isFull) open.delete(stream);
-        else open.add(stream);
-        at += line.length;
-      }
-      starts.splice(0, starts.length - count);
-    }
-  }
-  const start = starts[0] ?? { index: files.length - 1, at, open: [...open] };
-  for (const { file } of files.splice(0, start.index)) await file.close();
-  return start;
-}
-
 /** Filters entries by time, and drops the rest of each line whose beginning was `skipped`. */
 function selectLines(lines: Buffer, { since, until }: LogOptions, skipped: OpenLines): Buffer {
   if (since === undefined && until === undefined && skipped.size === 0) return lines;
@@ -155,32 +131,6 @@ function selectLines(lines: Buffer, { since, until }: LogOptions, skipped: OpenL
       return isWanted;
     }),
   );
-}
-
-/** Whether all lines are at or after `until`. They are in time order, so only the first is checked. */
-function isPast(lines: Buffer, until: number): boolean {
-  const [first] = eachLine(lines);
-  return first !== undefined && timeOf(first) >= until;
-}
-
-/** Yields individual lines, including the trailing newline. */
-function* eachLine(lines: Buffer): Generator<Buffer> {
-  for (let from = 0; from < lines.length;) {
-    const end = lines.indexOf(newline, from) + 1;
-    yield lines.subarray(from, end);
-    from = end;
-  }
-}
-
-/** Returns a line's timestamp as Unix time in milliseconds. */
-function timeOf(line: Buffer): number {
-  return Date.parse(line.toString("latin1", 0, line.indexOf(0x20)));
-}
-
-/** Returns a log entry's stream, and whether the entry completes an output line (tag F). */
-function headerOf(line: Buffer): { readonly stream: string; readonly isFull: boolean } {
-  const [, stream = "", tag] = line.toString("latin1", 0, 64).split(" ", 3);
-  return { stream, isFull: tag !== "P" };
 }
 
 /** Wakes the reader when the log may have changed or when it should stop following. */

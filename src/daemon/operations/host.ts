@@ -142,20 +142,17 @@ export class Host implements HostOperations {
     return { StatusCode: await (start ? manager.run(reference, signal) : manager.wait(reference, signal)) };
   }
 
-  async *logs(
-    reference: string,
-    { tail, since, until, follow, signal }: LogQuery,
-  ): AsyncIterable<Uint8Array> {
+  async *logs(reference: string, { since, until, ...query }: LogQuery): AsyncIterable<Uint8Array> {
     const { registry, clock, manager, launcher } = this.#init;
     const { id, name, config } = registry.find(reference);
-    const ended = manager.wait(id, signal);
+    const ended = manager.wait(id, query.signal);
     ended.catch(() => {}); // the reader may be gone
     const span = {
       since: since === undefined ? undefined : parseTime("since", since, clock.now()),
       until: until === undefined ? undefined : parseTime("until", until, clock.now()),
     };
     try {
-      yield* readLog(launcher.logPath(id), { tail, ...span, follow, ended, signal });
+      yield* readLog(launcher.logPath(id), { ...query, ...span, ended });
     } catch (error) {
       if (systemCodeOf(error) !== "ENOENT") throw error;
       const reason =

@@ -1,5 +1,5 @@
 import { stripVTControlCharacters } from "node:util";
-import { defineFindings, type Finding, logLinesOf } from "../../api/index.ts";
+import { defineFindings, type Finding, logBatchesOf } from "../../api/index.ts";
 import { type ContainerRecord, crashLoopOf, type HealthWatch } from "../../containers/index.ts";
 import { type Launcher, readLog } from "../../containers/runtime/index.ts";
 import { type Clock, systemCodeOf, taskLabel } from "../../core/index.ts";
@@ -51,8 +51,8 @@ export async function containerFindings(
 async function lastLogLine(path: string, exitedAt: number): Promise<string> {
   let last = "";
   try {
-    for await (const { Text } of wholeLines(logLinesOf(readLog(path, { tail: 100, until: exitedAt + 1 }))))
-      last = stripVTControlCharacters(Text).trim() || last;
+    for await (const lines of wholeLines(logBatchesOf(readLog(path, { tail: 100, until: exitedAt + 1 }))))
+      for (const { Text } of lines) last = stripVTControlCharacters(Text).trim() || last;
   } catch (error) {
     if (systemCodeOf(error) !== "ENOENT") throw error; // the container was just removed
   }

@@ -101,10 +101,11 @@ class EngineExec implements ExecProcess {
   }
 
   async *output(): AsyncIterable<OutputChunk> {
-    for await (const chunk of outputChunks(chunksOf(this.#deps.connection), this.#deps.hasTerminal)) {
-      this.#firstLine ??= Buffer.from(chunk.text.subarray(0, maxErrorBytes)).toString().split("\n")[0];
-      yield chunk;
-    }
+    for await (const chunks of outputChunks(chunksOf(this.#deps.connection), this.#deps.hasTerminal))
+      for (const chunk of chunks) {
+        this.#firstLine ??= Buffer.from(chunk.text.subarray(0, maxErrorBytes)).toString().split("\n")[0];
+        yield chunk;
+      }
   }
 
   launchError(): WeftError | undefined {

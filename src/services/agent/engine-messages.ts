@@ -150,15 +150,20 @@ const headerBytes = 8;
 export async function* logPieces(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
-): AsyncIterable<LogPiece> {
-  for await (const { stream, text } of isTerminal ? terminalPieces(chunks) : outputChunks(chunks, false)) {
-    const space = text.indexOf(0x20);
-    yield { time: Buffer.from(text.subarray(0, space)).toString(), stream, text: text.subarray(space + 1) };
-  }
+): AsyncIterable<readonly LogPiece[]> {
+  for await (const batch of isTerminal ? terminalPieces(chunks) : outputChunks(chunks, false))
+    yield batch.map(({ stream, text }) => {
+      const space = text.indexOf(0x20);
+      return {
+        time: Buffer.from(text.subarray(0, space)).toString(),
+        stream,
+        text: text.subarray(space + 1),
+      };
+    });
 }
 
 /** Without frames, a piece ends with a newline, or where Docker repeats the timestamp within a long line. */
-async function* terminalPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<OutputChunk> {
+async function* terminalPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<readonly OutputChunk[]> {
   let rest = Buffer.alloc(0);
   const endOfNext = () => {
     const endOfLine = rest.indexOf("\n") + 1;
@@ -168,27 +173,31 @@ async function* terminalPieces(chunks: AsyncIterable<Buffer>): AsyncIterable<Out
   };
   for await (const chunk of chunks) {
     rest = Buffer.concat([rest, chunk]);
+    const batch: OutputChunk[] = [];
     for (let end = endOfNext(); end > 0; end = endOfNext()) {
-      yield { stream: "stdout", text: rest.subarray(0, end) };
+      batch.push({ stream: "stdout", text: rest.subarray(0, end) });
       rest = rest.subarray(end);
     }
+    yield batch;
   }
-  if (rest.length > 0) yield { stream: "stdout", text: rest };
+  if (rest.length > 0) yield [{ stream: "stdout", text: rest }];
 }
 
-/** Reads the output of an exec process, demultiplexing stdout and stderr if there is no TTY. */
+/** Reads the output of an exec process in batches, demultiplexing stdout and stderr if there is no TTY. */
 export async function* outputChunks(
   chunks: AsyncIterable<Buffer>,
   isTerminal: boolean,
-): AsyncIterable<OutputChunk> {
+): AsyncIterable<readonly OutputChunk[]> {
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
-    if (isTerminal) yield { stream: "stdout", text: chunk };
+    const batch: OutputChunk[] = [];
+    if (isTerminal) batch.push({ stream: "stdout", text: chunk });
     else rest = Buffer.concat([rest, chunk]);
     while (rest.length >= headerBytes && rest.length >= headerBytes + rest.readUInt32BE(4)) {
       const end = headerBytes + rest.readUInt32BE(4);
-      yield { stream: rest[0] === 1 ? "stdout" : "stderr", text: rest.subarray(headerBytes, end) };
+      batch.push({ stream: rest[0] === 1 ? "stdout" : "stderr", text: rest.subarray(headerBytes, end) });
       rest = rest.subarray(end);
     }
+    yield batch;
   }
 }

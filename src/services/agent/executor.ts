@@ -78,7 +78,8 @@ export interface ExecutorContainer extends CheckTarget {
   wasOomKilled(): Promise<boolean>;
   /** Starts an exec process in the container, with a TTY if `terminal` is set. */
   execAttached(request: ExecCreate, terminal: TerminalSize | undefined): Promise<AttachedProcess>;
-  output(range: LogRange, signal: AbortSignal): AsyncIterable<LogPiece>;
+  /** Yields the log in batches. It may start earlier than `range` asks for. */
+  output(range: LogRange, signal: AbortSignal): AsyncIterable<readonly LogPiece[]>;
   /** Starts the container again after it has exited. Look it up again afterward. */
   start(): Promise<void>;
   /** Sends the stop signal, then SIGKILL after the grace period. Does nothing if already exited. */

@@ -2,11 +2,10 @@
 // what the task's history needs in a file, and removes the container. The file has a line of JSON for the result, and
 // one for each piece of the log.
 
-import { existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
-import { open } from "node:fs/promises";
+import { createReadStream, existsSync, mkdirSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { z } from "zod";
-import type { LogPiece } from "../../api/index.ts";
+import { type LogPiece, lineBatchesOf, linesOf } from "../../api/index.ts";
 import { type Clock, ConcurrencyLimit, isId, listDir, systemCodeOf, WeftError } from "../../core/index.ts";
 import type { ExecutorContainer } from "./executor.ts";
 
@@ -15,7 +14,7 @@ const maxLogBytes = 10 * 1024 * 1024;
 /** How long the container stays after its log is saved, for those who are already reading it. */
 const lingerMs = 2000;
 
-type Log = AsyncIterable<LogPiece> | readonly LogPiece[];
+type Log = AsyncIterable<readonly LogPiece[]> | readonly [];
 
 const SavedResult = z.object({ exitCode: z.number().nullable(), wasOomKilled: z.boolean() });
 /** The text is Latin-1, which keeps any bytes. */
@@ -62,7 +61,7 @@ export class FinishedContainers {
     const file = join(this.#dir, task);
     if (!isId(task) || !existsSync(file)) return undefined;
     const result = async () => {
-      for await (const first of valuesIn(file)) return SavedResult.parse(first);
+      for await (const first of linesOf(createReadStream(file))) return SavedResult.parse(JSON.parse(first));
       throw new WeftError("INTERNAL", `${file} is empty`);
     };
     const refuse = () => Promise.reject(new WeftError("TASK_NOT_RUNNING", "the task has finished"));
@@ -74,11 +73,10 @@ export class FinishedContainers {
       wait: async () => (await result()).exitCode,
       wasOomKilled: async () => (await result()).wasOomKilled,
       async *output() {
-        const values = valuesIn(file);
-        await values.next(); // the result
-        for await (const value of values) {
-          const { text, ...piece } = SavedPiece.parse(value);
-          yield { ...piece, text: Buffer.from(text, "latin1") };
+        let toSkip = 1; // the result
+        for await (const lines of lineBatchesOf(createReadStream(file))) {
+          yield lines.slice(toSkip).map(pieceOf);
+          toSkip = 0;
         }
       },
       exec: refuse,
@@ -110,20 +108,21 @@ function lineOf(value: z.infer<typeof SavedResult | typeof SavedPiece>): string 
   return `${JSON.stringify(value)}\n`;
 }
 
-async function* valuesIn(path: string): AsyncGenerator<unknown> {
-  await using file = await open(path);
-  for await (const line of file.readLines()) yield JSON.parse(line);
+function pieceOf(line: string): LogPiece {
+  const { text, ...piece } = SavedPiece.parse(JSON.parse(line));
+  return { ...piece, text: Buffer.from(text, "latin1") };
 }
 
 /** Returns the lines to save for the end of a log. */
 async function endOf(log: Log): Promise<readonly string[]> {
   const lines = new Map<number, string>(); // a queue, whose oldest member is removed in constant time
   let [first, next, bytes] = [0, 0, 0];
-  for await (const { text, ...piece } of log) {
-    const line = lineOf({ ...piece, text: Buffer.from(text).toString("latin1") });
-    lines.set(next++, line);
-    for (bytes += line.length; bytes > maxLogBytes; lines.delete(first++))
-      bytes -= lines.get(first)?.length ?? 0;
-  }
+  for await (const pieces of log)
+    for (const { text, ...piece } of pieces) {
+      const line = lineOf({ ...piece, text: Buffer.from(text).toString("latin1") });
+      lines.set(next++, line);
+      for (bytes += line.length; bytes > maxLogBytes; lines.delete(first++))
+        bytes -= lines.get(first)?.length ?? 0;
+    }
   return [...lines.values()];
 }

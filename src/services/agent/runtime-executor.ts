@@ -3,7 +3,7 @@ import {
   type AuthConfig,
   ContainerCreate,
   type HostOperations,
-  logLinesOf,
+  logBatchesOf,
   type VolumeCreate,
 } from "../../api/index.ts";
 import type { ImageArchive, Images, UnusedImage } from "../../containers/images/index.ts";
@@ -158,7 +158,10 @@ export class RuntimeExecutor implements TaskExecutor {
       exec: async (...check) => checkRunner(launcher, id, requireProcess(record))(...check),
       execAttached: async (request, terminal) => execAttached(execCall(launcher, record, request), terminal),
       // Omits `since`, which would drop a line that began earlier and ended later.
-      output: ({ tail, follow }, signal) => logLinesOf(host.logs(id, { tail, follow, signal })),
+      output({ tail, since = 0, follow }, signal) {
+        const seconds = since > 0 ? String(Math.floor(since / 1000)) : undefined; // a fraction could be rounded up
+        return logBatchesOf(host.logs(id, { tail, since: seconds, includesCutLines: true, follow, signal }));
+      },
       start: () => manager.startContainer(id),
       stop: () => manager.stopContainer(id, { timeout: undefined }),
       async kill(signal) {

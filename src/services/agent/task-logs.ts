@@ -30,7 +30,8 @@ export function taskLogs(deps: TaskLogsDeps): MethodHandler<LogRequest, LogItem>
       return tasks.map((task) => logOf(deps, request, task, signal));
     };
     const sendAll = async (log: Log<LogLine>) => {
-      for await (const item of log) await send(item);
+      for await (const batch of log)
+        for (const item of batch === endOfBacklog ? [batch] : batch) await send(item);
     };
     const sendNewLogs = () => {
       for (const log of newLogs()) sendAll(log).catch(() => {}); // client or manager disconnected
@@ -62,21 +63,26 @@ async function* logOf(
     if (backlog.lines === 0 && follow) yield endOfBacklog;
     const pieces = container.output({ ...range, tail: backlog.tail }, signal);
     let [count, isInBacklog] = [0, backlog.lines > 0];
-    for await (const line of wholeLines(pieces, follow || container.pid === undefined)) {
-      const time = Date.parse(line.Time);
-      const isInRange = ++count > backlog.lines - tail && !(time < since);
-      if (isInRange && repeated > 0 && time === since) repeated--;
-      else if (isInRange) yield { ...line, Task: task.id };
-      if (!follow && count === backlog.lines) return;
-      // The count may never be reached if the log has changed since it was measured.
-      if (follow && isInBacklog && (count === backlog.lines || time > startedAt)) {
-        isInBacklog = false;
-        yield endOfBacklog;
+    for await (const lines of wholeLines(pieces, follow || container.pid === undefined)) {
+      const selected: LogLine[] = [];
+      for (const line of lines) {
+        const time = Date.parse(line.Time);
+        const isInRange = ++count > backlog.lines - tail && !(time < since);
+        if (isInRange && repeated > 0 && time === since) repeated--;
+        else if (isInRange) selected.push({ Task: task.id, ...line });
+        if (!follow && count === backlog.lines) return yield selected;
+        // The count may never be reached if the log has changed since it was measured.
+        if (follow && isInBacklog && (count === backlog.lines || time > startedAt)) {
+          isInBacklog = false;
+          yield selected.splice(0);
+          yield endOfBacklog;
+        }
       }
+      yield selected;
     }
   } catch (error) {
     const Time = new Date(clock.now()).toISOString();
-    yield { Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` };
+    yield [{ Task: task.id, Time, Stream: "stderr", Text: `weft: cannot read logs: ${messageOf(error)}` }];
   }
 }
 
@@ -93,12 +99,12 @@ async function measureBacklog(
   for (let tail = wanted === undefined ? undefined : wanted + 1; ; tail *= 4) {
     let [pieces, lines] = [0, 0];
     const counted = async function* () {
-      for await (const piece of container.output({ tail, since, follow: false }, signal)) {
-        pieces++;
-        yield piece;
+      for await (const batch of container.output({ tail, since, follow: false }, signal)) {
+        pieces += batch.length;
+        yield batch;
       }
     };
-    for await (const _ of wholeLines(counted(), container.pid === undefined)) lines++;
+    for await (const batch of wholeLines(counted(), container.pid === undefined)) lines += batch.length;
     if (tail === undefined || pieces < tail || lines > (wanted ?? 0)) return { tail, lines };
   }
 }

@@ -8,17 +8,17 @@ import { type LogLine, maxLineLength } from "../model/protocol.ts";
 export type OutputLine = Omit<LogLine, "Task">;
 
 /**
- * Joins pieces into lines, without their LF or CR LF. A line has the time of its last piece, and is split if
+ * Joins batches of pieces into batches of lines, without their LF or CR LF. A line has the time of its last piece, and is split if
  * it exceeds {@link maxLineLength}. A last line without a newline is included only if `isFinal`, because a
  * running container may be in the middle of writing it.
  */
 export async function* wholeLines(
-  pieces: AsyncIterable<LogPiece>,
+  batches: AsyncIterable<readonly LogPiece[]>,
   isFinal = true,
-): AsyncGenerator<OutputLine> {
+): AsyncGenerator<readonly OutputLine[]> {
   const decoders = { stdout: new StringDecoder(), stderr: new StringDecoder() };
   const unfinished = new Map<LogPiece["stream"], OutputLine>();
-  for await (const { time: Time, stream: Stream, text, isGap } of pieces) {
+  function* linesEndingIn({ time: Time, stream: Stream, text, isGap }: LogPiece): Generator<OutputLine> {
     if (isGap) unfinished.clear(); // their ends are lost
     const isComplete = text.at(-1) === 0x0a;
     let Text = (unfinished.get(Stream)?.Text ?? "") + decoders[Stream].write(text);
@@ -32,5 +32,6 @@ export async function* wholeLines(
     if (isComplete) yield { Time, Stream, Text };
     else unfinished.set(Stream, { Time, Stream, Text });
   }
-  if (isFinal) yield* unfinished.values();
+  for await (const pieces of batches) yield pieces.values().flatMap(linesEndingIn).toArray();
+  if (isFinal) yield [...unfinished.values()];
 }

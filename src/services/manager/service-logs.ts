@@ -46,19 +46,22 @@ export async function* serviceLogs(
     const options = { nodes, except: nodes === "others" ? separate : [], idleMs, signal };
     const parts = nodeRpc.stream(logsRpc, { ...request, omittedTasks: [...omitted] }, options);
     for await (const { node, items, outage, failure = outage } of parts) {
+      const Node = nodeRpc.hostnameOf(node);
+      const lines: TaskOutput[] = [];
       for (const item of items) {
-        if (item === endOfBacklog) yield item;
+        if (item === endOfBacklog) yield* [lines.splice(0), endOfBacklog] as const;
         else if ("Task" in item) {
           // Only accept logs for the node's own tasks.
           const key = taskKey({ id: item.Task, node });
           const task = shown.get(key) ?? taskTable.get(store, key);
-          if (task && isShown(task)) yield { ...item, Task: task.name, Node: nodeRpc.hostnameOf(node) };
+          if (task && isShown(task)) lines.push({ ...item, Task: task.name, Node });
         }
       }
+      yield lines;
       if (failure === undefined) continue;
       const current = outage === undefined ? tasks : taskTable.list(store, `${node}/`);
       for (const task of current.filter((one) => one.node === node && isShown(one)))
-        yield notice(task, `logs are incomplete because the node is not responding: ${failure}`);
+        yield [notice(task, `logs are incomplete because the node is not responding: ${failure}`)];
       yield endOfBacklog;
     }
   }
@@ -68,7 +71,7 @@ export async function* serviceLogs(
       yield notice(last, `this earlier task failed. To see its logs, run: weft service logs ${last.name}`);
   setMaxListeners(0, signal);
   const logs = [...separate.map((node) => logOf([node])), ...(request.follow ? [logOf("others")] : [])];
-  for await (const item of mergeLogs(logs)) if (item !== endOfBacklog) yield item;
+  for await (const lines of mergeLogs(logs)) if (lines !== endOfBacklog) yield* lines;
 }
 
 /**

@@ -141,13 +141,13 @@ export const logsRpc = nodeMethod({
   item: LogItem,
   maxItemBytes: 6 * maxLineLength + 1024, // JSON escapes a control character as six
   resume(request, item) {
-    if (item === endOfBacklog) return request;
+    if (!request.follow || item === endOfBacklog) return request;
     if ("Started" in item)
       return { ...request, tail: undefined, since: Math.max(item.Started, request.since ?? 0) };
     const { Task, Time } = item;
     const since = Date.parse(Time);
     const cursor = request.cursors?.[Task];
-    if (!request.follow || Number.isNaN(since)) return request;
+    if (Number.isNaN(since)) return request;
     const skip = since === cursor?.since ? cursor.skip + 1 : 1;
     return { ...request, cursors: { ...request.cursors, [Task]: { since, skip } } };
   },

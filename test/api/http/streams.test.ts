@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import http from "node:http";
+import { finished } from "node:stream/promises";
 import { describe, it } from "node:test";
 import { setImmediate as turn } from "node:timers/promises";
 import { WeftClient } from "../../../src/api/client/index.ts";
 import { type Event, type EventQuery, type Network, serveHttp } from "../../../src/api/index.ts";
 import { WeftError } from "../../../src/core/index.ts";
 import { peerUid } from "../../../src/linux/kernel/index.ts";
-import { collectAll, fakeService, sampleEvent, sampleNetwork } from "../fake-service.ts";
+import { collectAll, fakeService, sampleEvent, sampleNetwork, toAsync } from "../fake-service.ts";
 import { logTo, rawRequest, withServer } from "../http-fixture.ts";
 
 describe("list responses", () => {
@@ -176,6 +177,16 @@ describe("streaming responses", () => {
       },
       { limits: { firstItemMs: 1 } },
     );
+  });
+
+  it("sends many lines in each chunk", async () => {
+    const { service } = fakeService({ events: () => toAsync(Array(3000).fill(sampleEvent(1))) });
+    await withServer(service, async ({ socketPath }) => {
+      const response = await headOf(socketPath, "/v1/events");
+      let chunks = 0;
+      await finished(response.on("data", () => chunks++));
+      assert.ok(chunks < 60, `${chunks} chunks`);
+    });
   });
 
   it("applies backpressure to byte streams", async () => {

@@ -256,3 +256,16 @@ test("a follower stops waiting for a hung leader once it is replaced", async () 
   const follower = fixture.host(4).node.managers.at(fixture.idOf(2));
   await assert.doesNotReject(fixture.cluster.during(follower.call(managerRoutes.subscribe, undefined, id)));
 });
+
+test("a long response arrives in batches", async () => {
+  const fixture = await counting();
+  const options = { nodes: [fixture.host(2).node.nodeRpc.own], idleMs: 5000 };
+  const parts = await fixture.cluster.during(
+    Array.fromAsync(fixture.host(1).node.nodeRpc.stream(count, 3000, options)),
+  );
+  assert.deepEqual(
+    parts.flatMap(({ items }) => items),
+    upTo(3000),
+  );
+  assert.ok(parts.length < 30, `${parts.length} parts`);
+});

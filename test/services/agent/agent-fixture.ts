@@ -157,7 +157,7 @@ class ScriptedContainer {
         for (const [index, Text] of [...lines.entries()].slice(-tail)) {
           const time = Math.floor(index / 2); // pairs of lines share a timestamp
           const text = Buffer.from(`${Text}\n`);
-          if (time >= since) yield { time: new Date(time).toISOString(), stream: "stdout", text };
+          if (time >= since) yield [{ time: new Date(time).toISOString(), stream: "stdout", text }];
         }
       },
       start: async () => {

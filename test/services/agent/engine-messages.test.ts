@@ -75,7 +75,7 @@ test("parses log output regardless of chunk boundaries", async () => {
   ] as const)
     for (let at = 0; at < bytes.length; at++) {
       const chunks = Readable.from([bytes.subarray(0, at), bytes.subarray(at)]);
-      assert.deepEqual(await Readable.from(wholeLines(logPieces(chunks, isTerminal))).toArray(), [
+      assert.deepEqual((await Array.fromAsync(wholeLines(logPieces(chunks, isTerminal)))).flat(), [
         { Time: "T1", Stream: "stdout", Text: "größe 1" },
         { Time: "T2", Stream: second, Text: "" },
       ]);

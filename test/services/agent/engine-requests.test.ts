@@ -3,7 +3,6 @@ import { once } from "node:events";
 import { writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
-import { Readable } from "node:stream";
 import type { TestContext } from "node:test";
 import { test } from "node:test";
 import { shortId, taskLabel } from "../../../src/core/index.ts";
@@ -83,7 +82,7 @@ test("a finished task loses its container, but keeps its result and log until it
   replies["GET /containers/json"] = [];
   const saved = await executor.find(task.id);
   assert.deepEqual([await executor.tasks(), saved.pid, await saved.wait(signal)], [[task.id], undefined, 3]);
-  assert.deepEqual(await Array.fromAsync(saved.output({ follow: false }, signal)), [
+  assert.deepEqual((await Array.fromAsync(saved.output({ follow: false }, signal))).flat(), [
     { time: "T1", stream: "stdout", text: Buffer.from("\u00e9ne\n") },
   ]);
   await saved.remove();
@@ -197,7 +196,7 @@ test("supports exec, logs and stop on a running Podman container", async (t) => 
     since: 1500,
     follow: true,
   };
-  assert.deepEqual(await Readable.from(container.output(request, signal)).toArray(), [
+  assert.deepEqual((await Array.fromAsync(container.output(request, signal))).flat(), [
     { time: "T1", stream: "stdout", text: Buffer.from("one\n") },
   ]);
   await container.stop(signal);

@@ -15,12 +15,12 @@ async function saved(dir, log, remove = async () => {}) {
   const finished = new FinishedContainers(join(dir, "finished"), { sleep: async () => {} });
   await finished.replace(task, { wait: async () => 1, wasOomKilled: async () => false, remove }, log, signal);
   const pieces = await Array.fromAsync(finished.find(task, async () => {}).output());
-  return pieces.map(({ text }) => String(text));
+  return pieces.flat().map(({ text }) => String(text));
 }
 
 test("keeps the end of a long log", async (t) => {
   const lines = Array.from({ length: 12 }, (_, at) => String(at).padEnd(1024 * 1024));
-  const kept = await saved(temporaryDir(t), lines.map(piece));
+  const kept = await saved(temporaryDir(t), [lines.map(piece)]);
   assert.deepEqual(kept.map(Number), [3, 4, 5, 6, 7, 8, 9, 10, 11]);
 });
 
@@ -30,7 +30,7 @@ test("reads one log at a time", async (t) => {
   const events = [];
   async function* log(name) {
     events.push(name);
-    yield piece("line");
+    yield [piece("line")];
     events.push(name);
   }
   await Promise.all(
@@ -44,5 +44,5 @@ test("on a full disk, removes the container first to make room for its log", asy
   execFileSync("mount", ["-t", "tmpfs", "-o", "size=64k", "tmpfs", dir]);
   using _ = { [Symbol.dispose]: () => execFileSync("umount", [dir]) };
   writeFileSync(join(dir, "layer"), Buffer.alloc(64 * 1024));
-  assert.deepEqual(await saved(dir, [piece("why\n")], async () => rmSync(join(dir, "layer"))), ["why\n"]);
+  assert.deepEqual(await saved(dir, [[piece("why\n")]], async () => rmSync(join(dir, "layer"))), ["why\n"]);
 });

@@ -1,5 +1,4 @@
 import assert from "node:assert/strict";
-import { Readable } from "node:stream";
 import type { LogQuery } from "../../../src/api/index.ts";
 import { anonymousVolumeDir, Launcher } from "../../../src/containers/runtime/index.ts";
 import { systemClock, taskLabel } from "../../../src/core/index.ts";
@@ -72,12 +71,12 @@ containerTest(
       since: 1500,
       follow: true,
     };
-    const lines = await Readable.from(container.output(request, signal)).toArray();
+    const lines = (await Array.fromAsync(container.output(request, signal))).flat();
     assert.deepEqual(
       [lines, queries],
       [
         [{ time: "2026-01-01T00:00:00Z", stream: "stderr", text: Buffer.from("one\n") }],
-        [{ tail: 5, since: undefined, follow: true }],
+        [{ tail: 5, since: "1", follow: true }],
       ],
     );
 

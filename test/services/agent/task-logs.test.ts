@@ -74,16 +74,17 @@ test("follow mode resumes after every line without losing or repeating any", asy
   const texts: string[] = [];
   let request: LogRequest = { services: [ids.service], follow: true, tail: 4 };
   const readOneLine = async () => {
-    for await (const {
-      items: [line],
-    } of fixture.nodeRpc.stream(logsRpc, request, { nodes: [ids.node], idleMs: 500 })) {
-      if (line === undefined) return;
-      request = logsRpc.resume?.(request, line) ?? assert.fail();
-      assert.equal(request.tail, undefined); // even before the first line
-      if (line === endOfBacklog || !("Text" in line)) continue;
-      texts.push(line.Text);
-      return;
-    }
+    for await (const { items } of fixture.nodeRpc.stream(logsRpc, request, {
+      nodes: [ids.node],
+      idleMs: 500,
+    }))
+      for (const line of items) {
+        request = logsRpc.resume?.(request, line) ?? assert.fail();
+        assert.equal(request.tail, undefined); // even before the first line
+        if (line === endOfBacklog || !("Text" in line)) continue;
+        texts.push(line.Text);
+        return;
+      }
   };
   for (let i = 0; i < 7; i++) {
     await Promise.all([readOneLine(), fixture.after(1000)]);

@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { linkSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Readable } from "node:stream";
+import { Readable, type Writable } from "node:stream";
 import { type TestContext, test } from "node:test";
+import { setImmediate as turn } from "node:timers/promises";
 import * as fc from "fast-check";
-import { logLinesOf } from "../../../src/api/index.ts";
+import { logBatchesOf } from "../../../src/api/index.ts";
 import { readLog } from "../../../src/containers/runtime/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { logPieces } from "../../../src/services/agent/engine-messages.ts";
@@ -51,7 +52,7 @@ function conmonLog(t: TestContext, pieces: readonly Piece[]): Output {
     renameSync(`${path}.tmp`, path);
     linkSync(path, `${path}.${index + 1}`);
   }
-  return ({ tail }) => logLinesOf(readLog(path, { tail }));
+  return ({ tail }) => logBatchesOf(readLog(path, { tail, includesCutLines: true }));
 }
 
 /** Serves pieces as Docker does: `tail` counts pieces, and a TTY has no frames. */
@@ -77,10 +78,15 @@ async function withTask(output: Output, state: "running" | "complete") {
 }
 
 /** Runs `weft service logs --raw` through the API, the manager, the RPC and the agent. */
-async function printed(output: Output, ...options: readonly string[]) {
+async function printed(
+  output: Output,
+  options: readonly string[] = [],
+  onStdout?: (stdout: Writable) => void,
+) {
   const { fixture, task } = await withTask(output, "complete");
   const manager = { store: new MemoryStore(), clock: fixture.clock };
   const { stdout, stderr } = await weft(["service", "logs", "--raw", ...options, "web"], {
+    onStdout,
     service: {
       serviceLogs: (_name, { tail, follow, signal }) =>
         serviceLogs(
@@ -127,7 +133,7 @@ test("service logs prints the lines that a task wrote, however they were cut int
       const store = (pieces: readonly Piece[]) =>
         engine === "weft" ? conmonLog(t, pieces) : dockerLog(pieces, isTerminal);
 
-      const last = await printed(store(out), "--tail", String(tail));
+      const last = await printed(store(out), ["--tail", String(tail)]);
       assert.equal(last.stdout, textOf(stdout.slice(Math.max(0, stdout.length - tail))));
 
       const interleaved: Piece[] = [];
@@ -167,9 +173,9 @@ test("withholds a line that a running task is still writing, and follows it to i
 
 test("does not join the pieces on either side of a gap", async () => {
   const log = Buffer.from("T stdout P lo\nT stderr F:gap notice\nT stdout F next\n");
-  const lines = await collectAll(wholeLines(logLinesOf(Readable.from([log]))));
+  const lines = await collectAll(wholeLines(logBatchesOf(Readable.from([log]))));
   assert.deepEqual(
-    lines.map(({ Stream, Text }) => `${Stream} ${Text}`),
+    lines.flat().map(({ Stream, Text }) => `${Stream} ${Text}`),
     ["stderr notice", "stdout next"],
   );
 });
@@ -178,4 +184,23 @@ test("splits an overlong line between characters", async () => {
   const start = "x".repeat(maxLineLength - 1);
   const { stdout } = await printed(dockerLog(cut("stdout", `${start}😀\n`, [16_384]), false));
   assert.equal(stdout, `${start}\n😀\n`);
+});
+
+test("a stalled terminal stops the node from reading the log", async () => {
+  const [batches, lines] = [200, 64];
+  let read = 0;
+  async function* output() {
+    const piece = { time, stream: "stdout", text: Buffer.from(`${"x".repeat(1023)}\n`) } as const;
+    for (; read < batches; read++) yield Array(lines).fill(piece);
+  }
+  let terminal: Writable | undefined;
+  const printing = printed(output, [], (stdout) => {
+    terminal = stdout;
+    stdout.cork();
+  });
+  while (!terminal?.writableLength) await turn();
+  for (let turns = 0; turns < 500; turns++) await turn();
+  assert.ok(read < batches / 2, `${read} of ${batches} batches were read ahead`);
+  terminal.uncork();
+  assert.equal((await printing).stdout.length, batches * lines * 1024);
 });

@@ -5,23 +5,23 @@ import { endOfBacklog, type Log, mergeLogs } from "../../../src/services/model/m
 const at = (microsecond: number) => ({ Time: `2026-01-01T00:00:00.00000${microsecond}Z` });
 
 test("sorts backlogs by time, and then doesn't wait for a quiet log", async () => {
-  async function* log(backlog: readonly number[], later: readonly number[]): Log<{ Time: string }> {
-    yield* backlog.map(at);
+  async function* log(backlog: readonly number[][], later: readonly number[]): Log<{ Time: string }> {
+    for (const batch of backlog) yield batch.map(at);
     yield endOfBacklog;
-    yield* later.map(at);
+    for (const time of later) yield [at(time)];
     await new Promise(() => {});
   }
-  const merged = mergeLogs([log([2, 3, 6], []), log([], []), log([1, 4, 5], [7])]);
-  for (const expected of [...[1, 2, 3, 4, 5, 6].map(at), endOfBacklog, at(7)])
+  const merged = mergeLogs([log([[2, 3], [], [6, 7]], []), log([], []), log([[1, 4, 5]], [8])]);
+  for (const expected of [[1, 2, 3].map(at), [4, 5].map(at), [6, 7].map(at), endOfBacklog, [at(8)]])
     assert.deepEqual((await merged.next()).value, expected);
   await merged.return();
 });
 
-test("reads one line ahead, and closes the logs when the reader stops", async () => {
+test("reads one batch ahead, and closes the logs when the reader stops", async () => {
   let [read, closed] = [0, 0];
   async function* endless(): Log<{ Time: string }> {
     try {
-      for (;;) yield at(++read);
+      for (;;) yield [at(++read)];
     } finally {
       closed++;
     }

@@ -1,7 +1,7 @@
 // Describes a container from its runtime's point of view. Sandboxes can't, because a stopped container has none.
 
 import { z } from "zod";
-import { type HostOperations, type LogPiece, logLinesOf } from "../../../api/index.ts";
+import { type HostOperations, type LogPiece, logBatchesOf } from "../../../api/index.ts";
 import {
   type ContainerRegistry,
   isEngineOwned,
@@ -106,7 +106,7 @@ async function runtimeState(
   const { Status, Health } = (await host.container(record.id)).State;
   const { ending, startedAt } = record;
   const query = { tail: logTail, follow: false, signal: AbortSignal.timeout(timeoutMs) };
-  const lines = startedAt === undefined ? [] : await readLines(logLinesOf(host.logs(record.id, query)));
+  const lines = startedAt === undefined ? [] : await readLines(logBatchesOf(host.logs(record.id, query)));
   return {
     container: record.name,
     engine: "weft",
@@ -118,8 +118,8 @@ async function runtimeState(
   };
 }
 
-async function readLines(pieces: AsyncIterable<LogPiece>): Promise<readonly OutputLine[]> {
-  return Array.fromAsync(wholeLines(pieces));
+async function readLines(pieces: AsyncIterable<readonly LogPiece[]>): Promise<readonly OutputLine[]> {
+  return (await Array.fromAsync(wholeLines(pieces))).flat();
 }
 
 /** The statuses that a trace reports. The engines have others for a container that has stopped. */

@@ -126,7 +126,7 @@ function startWatching({ node }: TraceDeps, watch: InboundWatch, signal: AbortSi
   const options = { nodes: isManager ? [...nodes.keys()] : [nodeRpc.own], idleMs: watch.timeoutMs, signal };
   const read = async () => {
     for await (const { node: id, items, isLast, failure } of nodeRpc.stream(watchInboundRpc, watch, options))
-      update(id, isLast ? { failure: failure ?? "the trace expired" } : (items[0] ?? {}));
+      update(id, isLast ? { failure: failure ?? "the trace expired" } : (items.at(-1) ?? {}));
   };
   void read(); // never rejects
   return () => [...nodes.values()];
