@@ -35,6 +35,7 @@ import type {
   Image,
   ImageImport,
   ImageLoad,
+  ImageLookup,
   ImagePull,
   ImageRemoval,
   ImageSource,
@@ -78,6 +79,7 @@ import type {
   StackChange,
   StackRollback,
   StackSpec,
+  StoredContent,
   Task,
   TaskOutput,
   Trace,
@@ -379,6 +381,8 @@ export interface UpgradeHandler {
 export interface ShippingOperations {
   /** Looks up a local image's tag in its registry, and decides which of the two to deploy. Throws INVALID_NAME. */
   imageSource(image: LocalImage): Promise<ImageSource>;
+  /** Returns what this node has of a shipped image. */
+  lookUpImage(image: ImageLookup): Promise<StoredContent>;
   /** Receives one image; see image-transfer.ts. Throws NOT_IN_CLUSTER or NOT_A_MANAGER. */
   uploadImage(): UpgradeHandler;
 }

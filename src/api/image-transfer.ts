@@ -3,7 +3,7 @@
 //
 // 1. The sender offers the image's config. Its digest is the image ID, and it lists the layers' digests.
 // 2. The receiver responds with the layers that it lacks.
-// 3. The sender streams each of them as gzip.
+// 3. The sender streams each of them as gzip or zstd.
 // 4. The receiver responds with warnings once the image is on disk, and the sender closes the stream.
 
 import { createHash } from "node:crypto";
@@ -11,18 +11,16 @@ import type { Duplex } from "node:stream";
 import { z } from "zod";
 import { parseUntrustedJson, readText, WeftError } from "../core/index.ts";
 import { receive, send, sendError } from "./client/transfer.ts";
+import { LayerDigests } from "./schema/index.ts";
 
 const maxJsonBytes = 4 * 1024 * 1024;
-
-export const Sha256Digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
-const Layers = z.array(Sha256Digest).max(256);
 
 /** The fields of an image config that shipping needs (OCI image-spec, config.md). */
 const Config = z.object({
   os: z.literal("linux"),
   architecture: z.string().regex(/^\w{1,16}$/),
   created: z.string().catch(""),
-  rootfs: z.object({ diff_ids: Layers }),
+  rootfs: z.object({ diff_ids: LayerDigests }),
 });
 
 /** An image, identified by content. Its digests don't depend on how a builder compresses layers. */
@@ -46,7 +44,7 @@ export function shippedImageOf(config: Buffer): ShippedImage {
   return { id, config, architecture: data.architecture, created, layers: data.rootfs.diff_ids };
 }
 
-/** Streams a layer as gzip. `missing` lists all layers that will be sent, for progress reporting. */
+/** Streams a layer as gzip or zstd. `missing` lists all layers that will be sent, for progress reporting. */
 type LayerReader = (layer: string, missing: readonly string[]) => AsyncIterable<Buffer>;
 
 /** Sends an image and returns the receiver's warnings. Throws IMAGE_UNAVAILABLE and stream errors. */
@@ -63,14 +61,14 @@ export async function sendImage(
   using cleanup = new DisposableStack();
   cleanup.defer(() => stream.destroy());
   // Read while sending, because an error can arrive at any time.
-  const [missing] = await Promise.all([response().then(Layers.parse), send(stream, [image.config])]);
+  const [missing] = await Promise.all([response().then(LayerDigests.parse), send(stream, [image.config])]);
   if (!missing.every((layer) => image.layers.includes(layer)))
     throw new WeftError("IMAGE_UNAVAILABLE", "the peer requested a layer of another image");
   const [warnings] = await Promise.all([response(), sendLayers(missing)]);
   return z.array(z.string()).parse(warnings);
 }
 
-/** Requests layers from the sender, and yields each one's digest and gzip stream. Call it exactly once. */
+/** Requests layers from the sender, and yields each one's digest and compressed stream. Call it exactly once. */
 export type LayerSource = (layers: readonly string[]) => AsyncIterable<[string, AsyncIterable<Buffer>]>;
 
 /** Receives an image. `store` may return warnings. Errors are both reported to the sender and thrown. */

@@ -46,11 +46,11 @@ export { claimSocketPath, isSocketAlive, listenOnPath } from "./http/socket-file
 export {
   type LayerSource,
   receiveImage,
-  Sha256Digest,
   type ShippedImage,
   sendImage,
   shippedImageOf,
 } from "./image-transfer.ts";
+export { compressLayer, decompressLayer, layerFormatOf, readLayerFile } from "./layer-compression.ts";
 export {
   enumFilter,
   type FilterKeys,

@@ -121,11 +121,8 @@ export async function openOperations(
       helpers,
     ),
   };
-  const shipped = new ShippedImages(
-    node,
-    new BlobStore(join(root, "shipped")),
-    jobs.group(closing, "services"),
-  );
+  const blobs = new BlobStore(join(root, "shipped"));
+  const shipped = new ShippedImages(node, blobs, jobs.group(closing, "services"));
   const { digestOf, readImage, imageSource } = imageDigests(
     images,
     engines,
@@ -212,7 +209,11 @@ export async function openOperations(
     containers: manager,
     images,
     volumes,
-    shipping: { imageSource, uploadImage: () => shipped.uploadImage() },
+    shipping: {
+      imageSource,
+      lookUpImage: async ({ Layers }) => blobs.lookUp(Layers),
+      uploadImage: () => shipped.uploadImage(),
+    },
     volumeData: new HostVolumeData(node),
     cluster: new HostCluster(node, prober),
     secrets: new HostSecrets("secret", node, servicesWith),

@@ -7,6 +7,8 @@ import {
   type ImageArchive,
   type NodeHelpers,
   parseImageName,
+  type ShippedArchive,
+  sharedLayerCount,
   shippedRegistry,
   type UnusedImage,
   whileSpaceLasts,
@@ -30,6 +32,8 @@ const Names = z
   .nullish()
   .transform((names) => names ?? []);
 const InspectedImage = z.object({ Id: ImageId, RepoTags: Names, RepoDigests: Names });
+const ImageLayers = z.object({ RootFS: z.object({ Layers: Names }) });
+const StoreInfo = z.object({ DriverStatus: z.array(z.array(z.string())).nullish() });
 const ImageList = z.array(z.object({ Id: ImageId, ParentId: ImageId }));
 
 /**
@@ -86,13 +90,42 @@ export class EngineTaskImages {
   async load(name: string, archive: ImageArchive, signal: AbortSignal): Promise<void> {
     const tag = canonicalName(name);
     if ((await this.#inspect(tag)) !== undefined) return;
-    const content = await archive();
-    await this.#adding(2 * (content.bytes ?? 0), signal, (signal) => loadImage(this.#api, content, signal));
+    await this.#loadNewLayers(await archive(), signal);
     const { Id: id } = await this.#api.get(`/images/${tag}/json`, InspectedImage);
     await this.#store.transact((transaction) => {
       const known = pulledTable.get(transaction, this.#keyOf(id));
       pulledTable.put(transaction, this.#keyOf(id), { id, names: [...(known?.names ?? []), tag] });
     });
+  }
+
+  async #loadNewLayers({ layers, read }: ShippedArchive, signal: AbortSignal): Promise<void> {
+    const load = (content: ReturnType<typeof read>) =>
+      this.#adding(2 * content.bytes, signal, (signal) => loadImage(this.#api, content, signal));
+    // The containerd store would keep an empty file as the layer. It needs them all, but unpacks only new ones.
+    const { DriverStatus } = await this.#api.get("/info", StoreInfo);
+    if (DriverStatus?.flat().includes("io.containerd.snapshotter.v1"))
+      return load(read({ omitted: 0, keepsZstd: true }));
+    const omitted = await this.#countPresent(layers);
+    try {
+      await load(read({ omitted }));
+    } catch (error) {
+      // Nothing stops the engine from removing an image, and its layers, during the load.
+      if (signal.aborted || (await this.#countPresent(layers)) >= omitted) throw error;
+      await load(read({ omitted: 0 }));
+    }
+  }
+
+  /** Returns how many of the lowest `layers` the engine has in an image that weft pulled or loaded. */
+  async #countPresent(layers: readonly string[]): Promise<number> {
+    const images = await Promise.all(
+      pulledTable
+        .list(this.#store, this.#keyOf(""))
+        .map(({ id }) => this.#api.find(`/images/${id}/json`, ImageLayers)),
+    );
+    return sharedLayerCount(
+      layers,
+      images.map((image) => image?.RootFS.Layers ?? []),
+    );
   }
 
   /** Runs `work`, which adds at least `bytes`, unless that would fill the engine's disk. Throws IMAGE_UNAVAILABLE. */

@@ -563,6 +563,7 @@ export function fakeService(overrides: Partial<AllOperations> = {}): FakeService
       { Name: "docker", Socket: "/var/run/docker.sock", Version: "28.5.2", Tested: true, Problems: [] },
     ],
     imageSource: async () => ({ Ship: true, InRegistry: false, Warnings: [] }),
+    lookUpImage: async () => ({ Layers: [], Configs: [] }),
     uploadImage: () => ({ peer: "east", take: (connection) => connection.end() }),
     containerStream: (name) => ({ peer: `sandbox ${name}`, take: (connection) => connection.end() }),
     taskStream: async () => ({

@@ -4,6 +4,7 @@ import { type TestContext, test } from "node:test";
 import type { z } from "zod";
 import { MemoryStore } from "../../src/core/store/index.ts";
 import { EngineApi, EngineTaskImages } from "../../src/engines/index.ts";
+import { emptyArchive } from "../services/shipping/sample-image.ts";
 
 const name = "example.org/app:1";
 const image = { Id: "sha256:a1", RepoTags: [name], ParentId: "" };
@@ -62,15 +63,59 @@ test("loads a shipped image once, and removes only weft's tag if the user has on
   const inspect = () => (uploads.callCount() > 0 ? { ...image, RepoTags: [tag, "mine:1"] } : undefined);
   for (const method of ["get", "find"] as const)
     t.mock.method(api, method, async (path: string, schema: z.ZodType) =>
-      schema.optional().parse(path.endsWith("?all=1") ? [] : inspect()),
+      schema.optional().parse(path === "/info" ? {} : path.endsWith("?all=1") ? [] : inspect()),
     );
   const images = new EngineTaskImages(api, new MemoryStore());
   for (const service of ["web", "worker"])
-    await images.load(`weft.local/${service}:1@sha256:${hex}`, async () => Readable.from([]), t.signal);
+    await images.load(`weft.local/${service}:1@sha256:${hex}`, emptyArchive(), t.signal);
   for (const unused of await images.unused()) await unused.remove();
   assert.equal(uploads.callCount(), 1);
   assert.deepEqual(
     deletes.calls.map(({ arguments: [path] }) => path),
     [`/images/${tag}?noprune=1`],
   );
+});
+
+/** Loads two images with a common base into a fake engine, and returns how many layers each upload omitted. */
+async function omissions(
+  t: TestContext,
+  { DriverStatus = [], failure }: { DriverStatus?: string[][]; failure?: "removed" | "other" },
+) {
+  const api = new EngineApi("/not/there");
+  const loaded = new Map<string, readonly string[]>();
+  const answer = async (path: string, schema: z.ZodType) => {
+    const [Id, Layers] = loaded.entries().find(([id]) => path.includes(id)) ?? [];
+    return schema.optional().parse(path === "/info" ? { DriverStatus } : Id && { Id, RootFS: { Layers } });
+  };
+  for (const method of ["get", "find"] as const) t.mock.method(api, method, answer);
+  const images = new EngineTaskImages(api, new MemoryStore());
+  const omitted: number[] = [];
+  for (const id of ["a".repeat(64), "b".repeat(64)]) {
+    const layers = ["base", "libraries", id, "same"];
+    t.mock.method(api, "upload", async () => {
+      if (failure === "removed" && omitted.at(-1)) loaded.clear();
+      if (failure && omitted.at(-1)) return '{"error":"invalid diffID"}';
+      loaded.set(id, layers);
+      return "";
+    });
+    const read = (options: { omitted: number }) => {
+      omitted.push(options.omitted);
+      return Object.assign(Readable.from([]), { bytes: 0 });
+    };
+    await images.load(`weft.local/web:1@sha256:${id}`, async () => ({ layers, read }), t.signal);
+  }
+  return omitted;
+}
+
+test("omits the layers that the engine has on the same parents", async (t) =>
+  assert.deepEqual(await omissions(t, {}), [0, 2]));
+
+test("gives Docker's containerd store every layer", async (t) => {
+  const DriverStatus = [["driver-type", "io.containerd.snapshotter.v1"]];
+  assert.deepEqual(await omissions(t, { DriverStatus }), [0, 0]);
+});
+
+test("loads every layer only if the omitted ones have been removed meanwhile", async (t) => {
+  assert.deepEqual(await omissions(t, { failure: "removed" }), [0, 2, 0]);
+  await assert.rejects(omissions(t, { failure: "other" }), /invalid diffID/);
 });

@@ -285,6 +285,9 @@ export class WeftClient extends BaseClient {
   /** Decides whether services should use a client's local image or the registry's. Changes nothing. */
   readonly imageSource = (body: z.input<typeof api.LocalImage>): Promise<api.ImageSource> =>
     this.json("POST", "/v1/cluster/images/source", { body });
+  /** Returns what this manager already has of an image that a client is about to upload. Changes nothing. */
+  readonly lookUpImage = (body: z.input<typeof api.ImageLookup>): Promise<api.StoredContent> =>
+    this.json("POST", "/v1/cluster/images/lookup", { body });
   /** Creates a volume, unless it already exists with the same options. */
   readonly createVolume = (body: z.input<typeof api.VolumeCreate>): Promise<api.Volume> =>
     this.json("POST", "/v1/volumes", { body });

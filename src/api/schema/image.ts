@@ -52,6 +52,28 @@ export const ImageSource = z
   .meta({ id: "ImageSource" });
 export type ImageSource = z.infer<typeof ImageSource>;
 
+export const Sha256Digest = z.string().regex(/^sha256:[0-9a-f]{64}$/);
+
+/** The digests of an image's uncompressed layers, base layer first. */
+export const LayerDigests = z.array(Sha256Digest).max(256);
+
+/** The body of POST /v1/cluster/images/lookup. */
+export const ImageLookup = z.strictObject({ Layers: LayerDigests }).meta({ id: "ImageLookup" });
+export type ImageLookup = z.infer<typeof ImageLookup>;
+
+/** What a manager already has of an image. */
+export const StoredContent = z
+  .object({
+    Layers: z.array(z.object({ Digest: z.string(), Size: z.number() })).meta({
+      description: "The layers that are stored, with their compressed sizes in bytes.",
+    }),
+    Configs: z.array(z.string()).meta({
+      description: "The config of each complete image that consists of exactly the requested layers.",
+    }),
+  })
+  .meta({ id: "StoredContent" });
+export type StoredContent = z.infer<typeof StoredContent>;
+
 /** The body of POST /v1/images/pull. */
 export const ImagePull = z
   .strictObject({

@@ -1,8 +1,8 @@
-import { spawn } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
 import { once } from "node:events";
 import { delimiter } from "node:path";
 import { z } from "zod";
-import type { LocalImage } from "../../api/index.ts";
+import { LayerDigests, type LocalImage } from "../../api/index.ts";
 import { parseImageName } from "../../containers/images/registry/index.ts";
 import { findExecutable, WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
@@ -20,6 +20,10 @@ const InspectedImage = z.object({
   Id: z.string(),
   RepoTags: Names,
   RepoDigests: Names,
+  Architecture: z.string().nullish(),
+  Created: z.string().nullish(),
+  Config: z.record(z.string(), z.unknown()).nullish(),
+  RootFS: z.object({ Layers: LayerDigests.nullish() }).nullish(),
   Parent: z.string().nullish(),
   Descriptor: z.object({ annotations: z.record(z.string(), z.string()).nullish() }).nullish(),
   Identity: z
@@ -29,6 +33,9 @@ const InspectedImage = z.object({
     })
     .nullish(),
 });
+
+/** An image as its builder reports it. */
+export type InspectedImage = z.infer<typeof InspectedImage>;
 
 /** The user's `docker` or `podman` command. */
 export class Builder {
@@ -66,7 +73,9 @@ export class Builder {
     const format = this.#name === "podman" ? ["--format=docker"] : []; // the OCI format has no health checks
     const file = inlineDockerfile === undefined ? [] : ["--file=-"];
     const args = ["build", `--tag=${image}`, ...format, ...file, ...options, context];
-    return this.#run(image, args, inlineDockerfile, env);
+    const child = this.#spawn(args, inlineDockerfile, env);
+    child.stdout.pipe(this.#environment.stderr, { end: false });
+    return this.#succeeded(child, `build image ${image}`);
   }
 
   /** Whether an existing image replaces the build. Like Compose, tries to pull it if the policy allows. */
@@ -78,19 +87,38 @@ export class Builder {
     return (await this.#query(["pull", ...platform, image], buildTimeoutMs)) !== undefined;
   }
 
-  /** Writes an image to a file in `docker save` format. Throws BUILD_FAILED. */
-  save(image: string, file: string): Promise<void> {
+  /** Describes the image that {@link save} would export, if it exists. */
+  inspect(image: string): Promise<InspectedImage | undefined> {
+    return this.#inspect(withTag(image));
+  }
+
+  /** Streams an image to `read` in `docker save` format. Throws BUILD_FAILED, or the error of `read`. */
+  async save(image: string, read: (archive: AsyncIterable<Buffer>) => Promise<void>): Promise<void> {
     const quiet = this.#name === "podman" ? ["--quiet"] : [];
-    return this.#run(image, ["save", ...quiet, `--output=${file}`, withTag(image)]);
+    const child = this.#spawn(["save", ...quiet, withTag(image)]);
+    const reading = read(child.stdout.iterator({ destroyOnReturn: false }))
+      .catch((error: unknown) => {
+        if (!child.stdout.readableEnded) child.kill();
+        throw error;
+      })
+      .finally(() => child.stdout.resume()); // padding can follow the end of the archive
+    const [exit] = await Promise.allSettled([this.#succeeded(child, `save image ${image}`), reading]);
+    // A builder that fails leaves a truncated archive, so its error is the cause.
+    if (exit.status === "rejected" && !child.killed) throw exit.reason;
+    await reading;
   }
 
   /** Describes the builder's image, unless it is known to be pulled from or pushed to the repository in its name. */
   async localImage(Name: string): Promise<LocalImage | undefined> {
-    const output = await this.#query(["image", "inspect", Name]);
-    if (output === undefined) return undefined;
-    const [image] = z.tuple([InspectedImage]).parse(JSON.parse(output));
+    const image = await this.#inspect(Name);
+    if (image === undefined) return undefined;
     const Origin = originOf(this.#name, Name, image);
     return Origin && { Name, Id: image.Id, Origin };
+  }
+
+  async #inspect(name: string): Promise<InspectedImage | undefined> {
+    const output = await this.#query(["image", "inspect", name]);
+    return output === undefined ? undefined : z.tuple([InspectedImage]).parse(JSON.parse(output))[0];
   }
 
   /** Returns a command's output, or undefined if it fails. */
@@ -101,25 +129,26 @@ export class Builder {
     return code === 0 ? Buffer.concat(chunks).toString() : undefined;
   }
 
-  async #run(image: string, args: readonly string[], input = "", secrets: Build["env"] = {}): Promise<void> {
+  #spawn(args: readonly string[], input = "", secrets: Build["env"] = {}): ChildProcessWithoutNullStreams {
     const { env, stderr } = this.#environment;
     const child = spawn(this.#path, args, { env: { ...env, ...secrets }, timeout: buildTimeoutMs });
     child.stdin.on("error", () => {}).end(input); // the exit code explains a closed pipe
-    for (const output of [child.stdout, child.stderr]) output.pipe(stderr, { end: false });
+    child.stderr.pipe(stderr, { end: false });
+    return child;
+  }
+
+  async #succeeded(child: ChildProcessWithoutNullStreams, action: string): Promise<void> {
     const [code, signal] = await once(child, "close");
     if (code === 0) return;
     const outcome = code === null ? `was killed by ${signal}` : `exited with code ${code}`;
-    throw new WeftError(
-      "BUILD_FAILED",
-      `cannot ${args[0]} image ${image}: ${this.#name} ${outcome}. Nothing was deployed`,
-    );
+    throw new WeftError("BUILD_FAILED", `cannot ${action}: ${this.#name} ${outcome}. Nothing was deployed`);
   }
 }
 
 function originOf(
   builder: BuilderName,
   image: string,
-  { Id, RepoTags, RepoDigests, Parent, Descriptor, Identity }: z.infer<typeof InspectedImage>,
+  { Id, RepoTags, RepoDigests, Parent, Descriptor, Identity }: InspectedImage,
 ): LocalImage["Origin"] | undefined {
   const named = (name: string) => (other: string) => repositoryOf(other) === repositoryOf(name);
   // Podman gives every image a repo digest, but puts unqualified local names under localhost/.

@@ -18,7 +18,8 @@ import type { Build } from "../compose/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import { type RegistryOptions, registryAccess } from "../options/registry-options.ts";
 import { Builder } from "./builder.ts";
-import { type SavedImage, saveImage, uploadImage } from "./saved-image.ts";
+import { type SavedImage, saveImage } from "./saved-image.ts";
+import { uploadImage } from "./upload-image.ts";
 
 export interface ShipOptions extends RegistryOptions {
   /** False for `--no-build`. */
@@ -56,7 +57,7 @@ export async function shipImages(
     const shipped = new Map(services.map((spec) => [spec.Name, spec]));
     for (const [spec, { image, build }] of sources) {
       const tag = build === undefined ? image : await buildOnce(build);
-      const saved = byTag.get(tag) ?? (await saveImage(builder, tag, scratch));
+      const saved = byTag.get(tag) ?? (await saveImage(context, builder, tag, scratch));
       if (saved === undefined) {
         const problem = `the local copy of image ${image} is incomplete`;
         const mayPull =
@@ -72,7 +73,8 @@ export async function shipImages(
       shipped.set(spec.Name, pinned(spec, image, saved));
     }
     if (options.dryRun) return [...shipped.values()];
-    await options.beforeUpload?.([...shipped.values()]);
+    if (byTag.values().some(({ isStored }) => !isStored)) await options.beforeUpload?.([...shipped.values()]);
+    // Offering a stored image too keeps it from expiring before the deploy, and completes the other managers' copies.
     for (const [tag, saved] of byTag) await uploadImage(context, tag, saved);
     return [...shipped.values()];
   });

@@ -32,13 +32,18 @@ export class Progress {
     if (text !== "") await write(this.#environment.stderr, text).catch(() => {});
   }
 
-  /** Shows the latest rows within 10 seconds, so that a short wait prints nothing. */
-  showLater(rows: readonly ProgressRow[], summary: string): void {
+  /** Shows the latest rows within `delayMs`, so that a short wait prints nothing. */
+  showLater(rows: readonly ProgressRow[], summary: string, delayMs = 10_000): void {
     this.#showLatest = () => this.show(rows, summary);
     this.#timer ??= setTimeout(() => {
       this.#timer = undefined;
       void this.#showLatest();
-    }, 10_000).unref();
+    }, delayMs).unref();
+  }
+
+  /** Like {@link showLater}, for a counter that changes constantly. A terminal gets ten updates a second. */
+  showBusy(summary: string): void {
+    this.showLater([], summary, this.isTerminal ? 100 : undefined);
   }
 
   /** Erases the table from the terminal, and cancels {@link showLater}. */

@@ -45,6 +45,7 @@ import {
   shortName,
 } from "./registry/index.ts";
 import { withRetries } from "./registry-faults.ts";
+import { type ImageArchive, sharedLayerCount } from "./shipped-archive.ts";
 import { Skopeo } from "./skopeo.ts";
 import { StoreChanges } from "./store-changes.ts";
 import { checkFreeSpace, unpack } from "./unpack.ts";
@@ -76,9 +77,6 @@ export interface ExportedImage extends ShippedImage {
   /** Streams one of `layers`, uncompressed. */
   readLayer(layer: string): AsyncIterable<Buffer>;
 }
-
-/** Fetches a shipped image and streams it in `docker save` format. */
-export type ImageArchive = () => Promise<AsyncIterable<Buffer> & { readonly bytes?: number }>;
 
 export interface ImagesInit {
   /** The controller's root directory. Its `run` subdirectory is a tmpfs. */
@@ -238,10 +236,13 @@ export class Images implements ImageOperations {
   /** Loads a task's shipped image unless it is present. Throws like {@link pull}, and the archive's errors. */
   async loadShipped(name: string, archive: ImageArchive, signal: AbortSignal): Promise<void> {
     if (lookUp(this.#init.records, name) !== undefined) return;
-    const content = await archive();
+    const { layers, read } = await archive();
     await wrapErrors(`load image ${name}`, () =>
       this.#changes.add(signal, async (unpacking) => {
-        checkFreeSpace(this.#store.dir, 2 * (content.bytes ?? 0)); // the archive, and at least as much unpacked
+        // No sweep runs during a change, so these layers stay even if their images are removed.
+        const present = this.#store.digestsOf(imageTable.list(this.#init.records));
+        const content = read({ omitted: sharedLayerCount(layers, present) });
+        checkFreeSpace(this.#store.dir, 2 * content.bytes); // the archive, and at least as much unpacked
         const file = await saveArchive(content, unpacking);
         const image = await unpack(unpacking, { reference: `docker-archive:${file}` });
         await this.#put(image, [fullName(parseImageName(name))], name);

@@ -5,7 +5,6 @@
 export { ImageHealth, ImagePorts, type ImageRecord, ImageVolumes, imageTable } from "./image-record.ts";
 export {
   type ExportedImage,
-  type ImageArchive,
   Images,
   type LocalDocker,
   type UnusedImage,
@@ -13,4 +12,5 @@ export {
 export { type NodeHelpers, withNodeLogin } from "./node-login.ts";
 export * from "./registry/index.ts";
 export { faultIn, faultOf, isOutage, type RegistryFault, withRetries } from "./registry-faults.ts";
+export { type ImageArchive, type ShippedArchive, sharedLayerCount } from "./shipped-archive.ts";
 export { checkFreeSpace, parseConfiguration, whileSpaceLasts } from "./unpack.ts";

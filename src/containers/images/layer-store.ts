@@ -92,6 +92,12 @@ export class LayerStore {
     return { id: image.id, layers };
   }
 
+  /** Returns each image's uncompressed layer digests, base layer first. Its `layers` are IDs, top layer first. */
+  digestsOf(images: readonly { readonly layers: readonly Id[] }[]): readonly (readonly string[])[] {
+    const digests = new Map(this.#storedLayers().map((layer) => [layer.id, layer["diff-digest"]]));
+    return images.map(({ layers }) => layers.map((id) => digests.get(id) ?? "").reverse());
+  }
+
   /** Returns the digests that registries have for the stored layers, compressed or not. */
   blobDigests(): ReadonlySet<string | undefined> {
     return new Set(

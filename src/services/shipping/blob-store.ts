@@ -3,19 +3,28 @@
 // attempt, and is garbage-collected like any other image.
 
 import { createHash, randomUUID } from "node:crypto";
-import { createReadStream, existsSync, mkdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { type FileHandle, open, rename, rm } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { pipeline } from "node:stream/promises";
-import { createGunzip } from "node:zlib";
-import { Header } from "tar/core";
-import { type LayerSource, type ShippedImage, shippedImageOf } from "../../api/index.ts";
-import { checkFreeSpace, shippedTag, type UnusedImage } from "../../containers/images/index.ts";
+import {
+  decompressLayer,
+  type LayerSource,
+  readLayerFile,
+  type ShippedImage,
+  type StoredContent,
+  shippedImageOf,
+} from "../../api/index.ts";
+import {
+  checkFreeSpace,
+  type ShippedArchive,
+  shippedTag,
+  type UnusedImage,
+} from "../../containers/images/index.ts";
 import { listDir, WeftError } from "../../core/index.ts";
+import { archiveOf } from "./image-archive.ts";
 
-/** Limits the work that a gzip bomb can cause. */
+/** Limits the work that a compression bomb can cause. */
 const maxLayerBytes = 64 * 1024 ** 3;
-const tarBlockBytes = 512;
 
 type Kind = "configs" | "layers" | "partial";
 
@@ -39,6 +48,20 @@ export class BlobStore {
     return this.#missingLayers(image).length === 0 ? image : undefined;
   }
 
+  /** Returns which of an image's layers are stored, and the complete images that consist of them. */
+  lookUp(layers: readonly string[]): StoredContent {
+    const stored = [...new Set(layers)].filter((layer) => existsSync(this.#path("layers", layer)));
+    const images = this.#list("configs")
+      .toSorted()
+      .flatMap((id) => this.find(id) ?? []);
+    return {
+      Layers: stored.map((Digest) => ({ Digest, Size: statSync(this.#path("layers", Digest)).size })),
+      Configs: images
+        .filter((image) => image.layers.join() === layers.join())
+        .map(({ config }) => config.toString()),
+    };
+  }
+
   /**
    * Stores an image. Throws IMAGE_UNAVAILABLE if a layer doesn't match its digest or the disk is nearly full. With
    * `sizes` from {@link sizesOf}, an image that can't fit is refused before its transfer.
@@ -53,7 +76,8 @@ export class BlobStore {
     this.#generations.set(image.id, randomUUID());
     this.#awaitingDeploy.add(image.id);
     await this.#writeAtomically(this.#path("configs", image.id), (file) => file.writeFile(image.config));
-    for await (const [layer, gzip] of fetch(this.#missingLayers(image))) await this.#putLayer(layer, gzip);
+    for await (const [layer, content] of fetch(this.#missingLayers(image)))
+      await this.#putLayer(layer, content);
     this.#generations.set(image.id, randomUUID());
     if (this.find(image.id) === undefined)
       throw new WeftError("IMAGE_UNAVAILABLE", "the image expired during the transfer. Try again");
@@ -63,17 +87,13 @@ export class BlobStore {
     this.#awaitingDeploy.delete(id);
   }
 
-  #putLayer(layer: string, gzip: AsyncIterable<Buffer>): Promise<void> {
-    const dir = this.#dir;
-    async function* copyTo(file: FileHandle) {
-      for await (const chunk of gzip) {
-        checkFreeSpace(dir);
+  #putLayer(layer: string, content: AsyncIterable<Buffer>): Promise<void> {
+    return this.#writeAtomically(this.#path("layers", layer), async (file, partial) => {
+      for await (const chunk of content) {
+        checkFreeSpace(this.#dir);
         await file.appendFile(chunk);
-        yield chunk;
       }
-    }
-    return this.#writeAtomically(this.#path("layers", layer), async (file) => {
-      if ((await pipeline(copyTo(file), createGunzip(), digestOf)) !== layer)
+      if ((await digestOf(decompressLayer(partial))) !== layer)
         throw new WeftError("IMAGE_UNAVAILABLE", `layer ${layer} does not match its digest`);
     });
   }
@@ -83,21 +103,14 @@ export class BlobStore {
     return Object.fromEntries(layers.map((layer) => [layer, statSync(this.#path("layers", layer)).size]));
   }
 
-  /** Streams a layer as gzip. */
+  /** Streams a layer as it is stored, in gzip or zstd. */
   readLayer(layer: string): AsyncIterable<Buffer> {
-    return createReadStream(this.#path("layers", layer));
+    return readLayerFile(this.#path("layers", layer));
   }
 
-  /** Streams an image in `docker save` format, tagged with its {@link shippedTag}. */
-  async *archive({ id, config, layers }: ShippedImage): AsyncIterable<Buffer> {
-    const nameOf = (digest: string) => digest.replace(":", "-");
-    const entry = { Config: nameOf(id), RepoTags: [shippedTag(id)], Layers: layers.map(nameOf) };
-    const manifest = Buffer.from(JSON.stringify([entry]));
-    yield* tarEntry("manifest.json", manifest.length, () => [manifest]);
-    yield* tarEntry(nameOf(id), config.length, () => [config]);
-    for (const layer of new Set(layers))
-      yield* tarEntry(nameOf(layer), statSync(this.#path("layers", layer)).size, () => this.readLayer(layer));
-    yield Buffer.alloc(2 * tarBlockBytes);
+  /** Returns a complete image in `docker save` format. */
+  archive(image: ShippedImage): ShippedArchive {
+    return archiveOf(image, (layer) => this.#path("layers", layer));
   }
 
   /** Lists all images for the image collector, since containers never use these files directly. */
@@ -126,12 +139,15 @@ export class BlobStore {
     this.#awaitingDeploy.delete(id);
   }
 
-  async #writeAtomically(path: string, write: (file: FileHandle) => Promise<void>): Promise<void> {
+  async #writeAtomically(
+    path: string,
+    write: (file: FileHandle, partial: string) => Promise<void>,
+  ): Promise<void> {
     const partial = this.#path("partial", randomUUID());
     for (const one of [partial, path]) mkdirSync(dirname(one), { recursive: true, mode: 0o700 });
     const file = await open(partial, "wx", 0o600);
     try {
-      await write(file);
+      await write(file, partial);
       await file.sync();
       await rename(partial, path);
     } finally {
@@ -169,16 +185,4 @@ async function digestOf(chunks: AsyncIterable<Buffer>): Promise<string> {
     hash.update(chunk);
   }
   return `sha256:${hash.digest("hex")}`;
-}
-
-async function* tarEntry(
-  path: string,
-  size: number,
-  content: () => AsyncIterable<Buffer> | Iterable<Buffer>,
-) {
-  const header = Buffer.alloc(tarBlockBytes);
-  new Header({ path, size, type: "File", mode: 0o644 }).encode(header);
-  yield header;
-  yield* content();
-  if (size % tarBlockBytes > 0) yield Buffer.alloc(tarBlockBytes - (size % tarBlockBytes));
 }

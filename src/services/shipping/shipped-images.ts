@@ -1,7 +1,7 @@
-import { type Duplex, pipeline } from "node:stream";
-import { createGzip } from "node:zlib";
+import type { Duplex } from "node:stream";
 import { z } from "zod";
 import {
+  compressLayer,
   type LayerSource,
   receiveImage,
   Sha256Digest,
@@ -91,8 +91,7 @@ export class ShippedImages {
   /** Ships an image from this manager's own store, and returns warnings. Throws IMAGE_UNAVAILABLE. */
   add(image: ExportedImage): Promise<readonly string[]> {
     return this.#store(this.#node.manager.store, image, async function* (layers) {
-      for (const layer of layers)
-        yield [layer, pipeline(image.readLayer(layer), createGzip({ level: 1 }), () => {})]; // the reader gets errors
+      for (const layer of layers) yield [layer, compressLayer(image.readLayer(layer))];
     });
   }
 
@@ -104,9 +103,7 @@ export class ShippedImages {
 
   /** Returns an image in `docker save` format, fetching it if needed. Throws IMAGE_UNAVAILABLE and RPC errors. */
   async archive(id: string): ReturnType<ImageArchive> {
-    const image = await this.#ensure(id);
-    const bytes = Object.values(this.#blobs.sizesOf(image)).reduce((sum, size) => sum + size, 0);
-    return Object.assign(this.#blobs.archive(image), { bytes });
+    return this.#blobs.archive(await this.#ensure(id));
   }
 
   /** See {@link BlobStore.unusedImages}. */

@@ -788,6 +788,11 @@ const cases: readonly Case[] = [
     call: ["imageSource", { Name: "app", Id: "1", Origin: "local" }],
   },
   {
+    operation: "lookUpImage",
+    ask: (client) => client.lookUpImage({ Layers: [] }),
+    call: ["lookUpImage", { Layers: [] }],
+  },
+  {
     operation: "uploadImage",
     ask: async (client) => void (await client.uploadImage()).destroy(),
     call: ["uploadImage"],

@@ -18,7 +18,7 @@ const ordinaryOperations = `
   pruneNetworks network removeNetwork connect disconnect exposeNetwork unexposeNetwork applyPolicies
   policies policy removePolicies policyMatrix flows createContainer containers container removeContainer
   startContainer stopContainer killContainer restartContainer waitContainer containerProcesses logs images
-  image pullImage importImage loadImages tagImage removeImage pruneImages checkAuth uploadImage imageSource
+  image pullImage importImage loadImages tagImage removeImage pruneImages checkAuth uploadImage lookUpImage imageSource
   createVolume volumes volume removeVolume pruneVolumes clusterVolumes releaseVolume removeNodeVolume
   volumeMoves cancelVolumeMove initCluster joinCluster leaveCluster cluster updateCluster clusterKeys nodes
   node updateNode removeNode secrets secret createConfig configs config removeConfig services service tasks

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
+import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import type { Build } from "../../../src/cli/compose/index.ts";
 import { Builder } from "../../../src/cli/ship/builder.ts";
@@ -35,8 +36,8 @@ async function find(t: TestContext, env: Record<string, string> = {}) {
 
 test("prefers Docker, and saves only one tag", async (t) => {
   const { builder, log } = await find(t);
-  await builder.save("app", "/out");
-  assert.equal(log(), "docker save --output=/out app:latest");
+  await builder.save("app", async (archive) => void (await text(archive)));
+  assert.equal(log(), "docker save app:latest");
 });
 
 test("falls back to Podman, and passes secrets and an inline Dockerfile", async (t) => {

@@ -20,7 +20,7 @@ const fakeBuilder = `#!/bin/sh
 echo "$@" >> "$PATH/log"
 [ "$1" != "$FAILS" ] || exit 1
 [ "$1" != image ] || { [ -n "$INSPECTED" ] && echo "$INSPECTED"; exit; }
-for arg; do case $arg in --output=*) /bin/cp "$PATH/saved.tar" "\${arg#*=}"; esac; done
+[ "$1" != save ] || exec /bin/cat "$PATH/saved.tar"
 `;
 
 interface Setup {
@@ -119,6 +119,7 @@ for (const [reason, context, env, flags, warning] of [
 
 for (const [reason, setup, message] of [
   ["the build fails", { env: { FAILS: "build" } }, /cannot build image app: docker exited with code 1/],
+  ["the export fails", { env: { FAILS: "save" } }, /cannot save image app: docker exited with code 1/],
   ["no node can run the image", { architecture: "arm64" }, /built for amd64.*platform: linux\/arm64/],
 ] as const)
   test(`changes nothing if ${reason}`, async (t) => {

@@ -9,6 +9,7 @@ import { shortId, taskLabel } from "../../../src/core/index.ts";
 import { MemoryStore } from "../../../src/core/store/index.ts";
 import { EngineExecutor, FinishedContainers } from "../../../src/services/index.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
+import { emptyArchive } from "../shipping/sample-image.ts";
 import { taskRecord } from "./agent-fixture.ts";
 
 const { signal } = new AbortController();
@@ -109,9 +110,9 @@ test("refuses to load an image that can't fit on the engine's disk", async (t) =
   const { executor, requests } = await podmanWith(t, {
     "GET /images/docker.io/library/big:latest/json": 404,
   });
-  const archive = async () => Object.assign([], { bytes: 1e15 });
+  const archive = emptyArchive(1e15);
   await assert.rejects(executor.pull("big", undefined, signal, archive), /not enough disk space/);
-  assert.equal(requests.length, 1);
+  assert.ok(requests.every((request) => request.startsWith("GET ")));
 });
 
 test("without Docker or Podman, the task list is empty and starting a task fails", async () => {

@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { gunzipSync, gzipSync } from "node:zlib";
+import { gunzipSync, gzipSync, zstdCompressSync } from "node:zlib";
 import { extract } from "tar";
 import { receiveImage, sendImage } from "../../../src/api/index.ts";
 import { canonicalName, shippedReference, shippedTag } from "../../../src/containers/images/index.ts";
@@ -37,8 +37,9 @@ test("transfers only missing layers, once each", async (t) => {
 
 for (const [problem, bytes, message] of [
   ["has the wrong digest", gzipSync("forged"), /does not match its digest/],
-  ["is not gzip", Buffer.from("plain text"), /incorrect header/],
+  ["is not compressed", Buffer.from("plain text"), /incorrect header/],
   ["is truncated", gzipSync("app").subarray(0, 12), /unexpected end/],
+  ["is truncated zstd", zstdCompressSync("app").subarray(0, 10), /unexpected end|does not match/],
 ] as const)
   test(`rejects a layer that ${problem}, and resumes with that layer`, async (t) => {
     const dir = scratchDir(t);
@@ -84,7 +85,7 @@ test("exports an image in docker save format", async (t) => {
   const image = sampleImage(layers);
   await transfer(store, layers);
   const file = join(cwd, "archive");
-  await writeFile(file, store.archive(image));
+  await writeFile(file, store.archive(image).read({ omitted: 0 }));
   await extract({ file, cwd, strict: true });
   const read = (name: string) => readFileSync(join(cwd, name));
   const [{ Config, RepoTags, Layers }] = JSON.parse(read("manifest.json").toString());
@@ -93,4 +94,30 @@ test("exports an image in docker save format", async (t) => {
     Layers.map((name: string) => gunzipSync(read(name)).toString()),
     layers,
   );
+});
+
+test("leaves omitted layers empty unless they repeat, and reads gzip and zstd layers of one image", async (t) => {
+  const store = new BlobStore(scratchDir(t));
+  await transfer(store, ["base", "twice", "old"]);
+  const layers = ["base", "twice", "old", "new", "twice"];
+  await transfer(store, layers, (text) => zstdCompressSync(text));
+  const filesOf = async (keepsZstd: boolean) => {
+    const cwd = scratchDir(t);
+    await extract({ input: store.archive(sampleImage(layers)).read({ omitted: 2, keepsZstd }), cwd });
+    return layers.slice(0, 4).map((text) => readFileSync(join(cwd, digestOf(text).replace(":", "-"))));
+  };
+  const lower = [Buffer.alloc(0), gzipSync("twice"), gzipSync("old")];
+  assert.deepEqual(await filesOf(false), [...lower, Buffer.from("new")]);
+  assert.deepEqual(await filesOf(true), [...lower, zstdCompressSync("new")]);
+});
+
+test("reports stored layers, and only complete images with exactly those layers", async (t) => {
+  const store = new BlobStore(scratchDir(t));
+  await transfer(store, ["base", "v1"]);
+  await assert.rejects(transfer(store, ["base", "v2"], () => gzipSync("forged")));
+  const lookUp = (...layers: string[]) => store.lookUp(layers.map(digestOf));
+  const Layers = [{ Digest: digestOf("base"), Size: gzipSync("base").length }];
+  assert.deepEqual(lookUp("base", "v1").Configs, [sampleImage(["base", "v1"]).config.toString()]);
+  assert.deepEqual(lookUp("base", "v2"), { Layers, Configs: [] });
+  assert.deepEqual(lookUp("base"), { Layers, Configs: [] });
 });

@@ -84,13 +84,13 @@ async function methods() {
 
 /** The two-way streams of `NodeRpc.handleStream`. */
 async function streams() {
-  const { Layers } = await constantsOf("src/api/image-transfer.ts", "Layers");
+  const { LayerDigests } = await constantsOf("src/api/schema/image.ts", "LayerDigests");
   const channel = { body: z.string(), exec: ChannelExec, attach: ChannelAttach, control: ChannelControl };
   const paths = await valuesOf("src/api/channel-protocol.ts", "channelPaths");
   const frames = await valuesOf("src/api/client/transfer.ts", "frameTypes");
   return [
     message("stream channel", channel, { values: paths }),
-    message("stream image-transfer", { body: Transfer, missing: Layers }, { values: frames }),
+    message("stream image-transfer", { body: Transfer, missing: LayerDigests }, { values: frames }),
     message("stream transfer-volume", { body: TransferRequest }, { values: frames }),
   ];
 }

@@ -4,11 +4,13 @@ import {
   Image,
   ImageImport,
   ImageLoad,
+  ImageLookup,
   ImagePull,
   ImageRemoval,
   ImageSource,
   LocalImage,
   PullProgress,
+  StoredContent,
 } from "../../schema/index.ts";
 import { type AnyRoute, FiltersParam, flag, route } from "../route.ts";
 
@@ -115,5 +117,15 @@ export const imageRoutes: readonly AnyRoute[] = [
     body: LocalImage,
     response: { kind: "json", status: 200, schema: ImageSource },
     run: ({ shipping }, { body }) => shipping.imageSource(body),
+  }),
+  route({
+    method: "POST",
+    path: "/v1/cluster/images/lookup",
+    operation: "lookUpImage",
+    summary:
+      "Returns what this manager already has of an image that a client is about to upload. Changes nothing.",
+    body: ImageLookup,
+    response: { kind: "json", status: 200, schema: StoredContent },
+    run: ({ shipping }, { body }) => shipping.lookUpImage(body),
   }),
 ];

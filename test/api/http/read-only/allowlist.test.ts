@@ -10,7 +10,7 @@ const refusedOperations = `
   createNetwork pruneNetworks network removeNetwork connect disconnect exposeNetwork unexposeNetwork
   applyPolicies policy removePolicies createContainer container removeContainer startContainer stopContainer
   killContainer restartContainer waitContainer attachContainer containerProcesses image pullImage importImage
-  loadImages tagImage removeImage pruneImages checkAuth uploadImage imageSource createVolume volume
+  loadImages tagImage removeImage pruneImages checkAuth uploadImage lookUpImage imageSource createVolume volume
   removeVolume pruneVolumes releaseVolume exportVolume importVolume removeNodeVolume moveVolume
   cancelVolumeMove initCluster joinCluster leaveCluster updateCluster joinToken clusterKeys rotateClusterKeys
   rotateClusterCa backupCluster restoreCluster updateNode removeNode createSecret secret removeSecret
