@@ -53,6 +53,7 @@ import { remoteEndpoints, remoteEndpointsPart, remoteEndpointsTable } from "./re
 import { rollouts, rolloutsPart } from "./rollouts.ts";
 import { servicesTable } from "./services/figure.ts";
 import { serviceFigures, serviceParts } from "./services/services.ts";
+import { shipping, shippingPart } from "./shipping.ts";
 import { statusCost, statusPart } from "./status.ts";
 import { tracePart, traces } from "./trace.ts";
 import { volumeCopy, volumeCopyPart } from "./volume-copy.ts";
@@ -84,6 +85,7 @@ const allParts = [
   encryptionPeersPart,
   outagesPart,
   rolloutsPart,
+  shippingPart,
   ...Object.values(largeClusterParts),
   tracePart,
   statusPart,
@@ -188,6 +190,7 @@ const large: ClusterScaleFigures = {
   ...(parts.has(encryptionPeersPart) && (await manyPeersIdleCost(rounds))),
   ...(parts.has(outagesPart) && (await outages(rounds))),
   ...(parts.has(rolloutsPart) && (await rollouts(rounds))),
+  ...(parts.has(shippingPart) && (await shipping(rounds))),
   ...(parts.has(taskRacePart) && (await taskRace(rounds))),
   ...(parts.has(largeClusterParts[1]) && (await largeCluster(1))),
   ...(parts.has(largeClusterParts[3]) && (await largeCluster(3))),
