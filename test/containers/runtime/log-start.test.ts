@@ -4,6 +4,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import * as fc from "fast-check";
+import { entriesBetween } from "../../../src/containers/runtime/log-entries.ts";
 import { type LogOptions, readLog } from "../../../src/containers/runtime/log-reader.ts";
 import { temporaryDir } from "../../core/store/temporary-dir.ts";
 
@@ -127,4 +128,20 @@ test("a follower handles a line that began before its start and ends after a rot
     const rest = Buffer.concat(await Array.fromAsync(log)).toString();
     assert.equal(rest, textOf(includesCutLines ? [begun, end, next] : [next]));
   }
+});
+
+test("a line that spans a missing file is marked there, but not at an earlier gap", async (t) => {
+  const [begun, end] = ["P", "F"].map((tag, time) => ({ time, stream: "stdout", tag, length: 1 }));
+  const path = logOf(t, [begun, end], 1, 2);
+  await using older = await open(`${path}.1`);
+  await using newer = await open(`${path}.2`);
+  const files = [
+    { file: older, gap: Buffer.from("earlier gap\n") },
+    { file: newer, gap: Buffer.from("gap\n") },
+  ];
+  const blocks = entriesBetween(files, { index: 0, at: 0 }, { index: 1, at: textOf([end]).length }, "stdout");
+  assert.equal(
+    Buffer.concat(await Array.fromAsync(blocks)).toString(),
+    `${textOf([begun])}gap\n${textOf([end])}`,
+  );
 });
