@@ -9,7 +9,13 @@ import type { Images } from "../containers/images/index.ts";
 import type { ContainerRegistry } from "../containers/index.ts";
 import type { Launcher } from "../containers/runtime/index.ts";
 import { findExecutable, listDir, shortId, taskLabel, tryRead } from "../core/index.ts";
-import { type EngineApi, engineImageSizes, type HostEngines, listContainers } from "../engines/index.ts";
+import {
+  type EngineApi,
+  engineImageSizes,
+  type HostEngines,
+  listContainers,
+  writableLayerBytes,
+} from "../engines/index.ts";
 import { type Executors, localTask, serviceNameOf } from "../services/index.ts";
 
 export interface DiskDeps {
@@ -79,14 +85,17 @@ async function engineEntries(
 ): Promise<readonly Entry[]> {
   const signal = AbortSignal.timeout(measureTimeoutMs);
   const images = await engineImageSizes(api, signal);
-  const fields = ["Id", "Names", "Labels", "State", "SizeRw"] as const;
-  const containers = await listContainers(api, fields, { all: true, size: true, signal });
+  const listed = await listContainers(api, ["Id", "Names", "Labels", "State"], { all: true, signal });
+  const containers = await Array.fromAsync(listed, async ({ Id, Names: [name = Id], Labels, State }) => {
+    const bytes = await writableLayerBytes(api, Id, signal);
+    return [
+      { ...ownerOf(records, name, Labels, State === "running"), path: dir, bytes },
+      logEntry(name, join(dir, api.name === "Docker" ? "containers" : "overlay-containers", Id)),
+    ];
+  });
   return [
     ...images.map(({ name: Name, bytes }): Entry => ({ Kind: "image", Name, path: dir, bytes })),
-    ...containers.flatMap(({ Id, Names: [name = Id], Labels, State, SizeRw = 0 }) => [
-      { ...ownerOf(records, name, Labels, State === "running"), path: dir, bytes: SizeRw },
-      logEntry(name, join(dir, api.name === "Docker" ? "containers" : "overlay-containers", Id)),
-    ]),
+    ...containers.flat(),
   ];
 }
 

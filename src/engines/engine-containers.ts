@@ -124,7 +124,7 @@ export type InspectedContainer = z.infer<typeof InspectedContainer>;
 interface ListOptions {
   /** Includes stopped containers. */
   readonly all?: boolean;
-  /** Measures each container, which is slow. */
+  /** See {@link writableLayerBytes}. */
   readonly size?: boolean;
   readonly filters?: Readonly<Record<string, readonly string[]>>;
   /** Overrides the default timeout. */
@@ -143,6 +143,22 @@ export function listContainers<Field extends keyof ListedContainer>(
   if (filters) query.set("filters", JSON.stringify(filters));
   const path = query.size === 0 ? "/containers/json" : `/containers/json?${query}`;
   return api.get(path, z.array(only(ListedContainer, fields)), signal);
+}
+
+/**
+ * Measures a container's writable layer, which is slow. Docker's containerd store fails a whole list with sizes if one
+ * container in it is being removed (moby/moby#52012), so each is measured alone. Throws like {@link listContainers}.
+ */
+export async function writableLayerBytes(api: EngineApi, id: string, signal?: AbortSignal): Promise<number> {
+  const options = { all: true, filters: { id: [id] }, ...(signal && { signal }) };
+  try {
+    const [sized] = await listContainers(api, ["SizeRw"], { ...options, size: true });
+    return sized?.SizeRw ?? 0;
+  } catch (error) {
+    const [listed] = await listContainers(api, ["State"], options);
+    if (listed === undefined || ["removing", "dead"].includes(listed.State)) return 0;
+    throw error;
+  }
 }
 
 /** Inspects a container that must exist. Throws like {@link listContainers}. */

@@ -8,7 +8,13 @@ export { DockerImages } from "./docker/docker-images.ts";
 export { networkTable as dockerNetworkTable } from "./docker/docker-networks.ts";
 export { nameOption, publishOption } from "./docker/messages.ts";
 export { EngineApi } from "./engine-api.ts";
-export { EngineArgs, findContainer, inspectContainer, listContainers } from "./engine-containers.ts";
+export {
+  EngineArgs,
+  findContainer,
+  inspectContainer,
+  listContainers,
+  writableLayerBytes,
+} from "./engine-containers.ts";
 export { digestViaDocker } from "./engine-images.ts";
 export { engineMounts } from "./engine-mounts.ts";
 export { EngineTaskImages, pulledTable } from "./engine-task-images.ts";

@@ -2,7 +2,13 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { ZodError } from "zod";
-import { EngineApi, findContainer, inspectContainer, listContainers } from "../../src/engines/index.ts";
+import {
+  EngineApi,
+  findContainer,
+  inspectContainer,
+  listContainers,
+  writableLayerBytes,
+} from "../../src/engines/index.ts";
 import { temporaryDir } from "../core/store/temporary-dir.ts";
 import { FakeEngine } from "./fake-engine.ts";
 
@@ -51,4 +57,13 @@ test("a missing container is an error only if it must exist", async (t) => {
   const { api } = await fakeEngine(t);
   assert.equal(await findContainer(api, "gone", ["State"]), undefined);
   await assert.rejects(inspectContainer(api, "gone", ["State"]), { code: "ENGINE" });
+});
+
+test("a container that is removed while it is measured has no size, and other failures are errors", async () => {
+  const engineWith = (listed) => ({
+    get: async (path) => (path.includes("size=1") ? Promise.reject(new Error("no snapshot")) : listed),
+  });
+  for (const listed of [[], [{ State: "removing" }], [{ State: "dead" }]])
+    assert.equal(await writableLayerBytes(engineWith(listed), "c1"), 0);
+  await assert.rejects(writableLayerBytes(engineWith([{ State: "running" }]), "c1"), /no snapshot/);
 });

@@ -37,6 +37,7 @@ import {
   listContainers,
   nameOption,
   publishOption,
+  writableLayerBytes,
 } from "../../engines/index.ts";
 import type { Controller, Endpoint } from "../../network/cnm/index.ts";
 import { hasSubpath, type NodeSupport, subpathProblem } from "../model/node-support.ts";
@@ -313,9 +314,7 @@ export class EngineExecutor implements TaskExecutor {
         const volumes = container.volumes();
         if (volumes.every(({ isAnonymous }) => isAnonymous)) return false;
         if (volumes.some(({ isAnonymous, directory }) => isAnonymous && holdsFile(directory))) return false;
-        const options = { all: true, size: true, filters: { id: [listed.Id] } };
-        const [sized] = await listContainers(api, ["SizeRw"], options);
-        return (sized?.SizeRw ?? 0) <= smallLayerBytes;
+        return (await writableLayerBytes(api, listed.Id)) <= smallLayerBytes;
       },
       discardFiles: async (signal) => {
         const hasLog = HostConfig?.LogConfig?.Type !== "none";
