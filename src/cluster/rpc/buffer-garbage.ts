@@ -5,22 +5,23 @@
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
 
-/** More than a stream's window, so that the buffers in use are not promoted to the old generation. */
-const scavengeBytes = 4 * 1024 * 1024;
+/** Several windows, since a relay counts each byte twice. Otherwise the buffers in use would be promoted. */
+const scavengeBytes = 8 * 1024 * 1024;
 
 let collect: ((options: { readonly type: "minor" }) => void) | undefined;
+let total = 0;
 
-/** Returns a function that counts a stream's bytes, and scavenges every few megabytes. */
-export function bufferCollector(): (bytes: number) => void {
-  let total = 0;
-  return (bytes) => {
-    total += bytes;
-    if (total < scavengeBytes) return;
-    total = 0;
-    if (collect === undefined) {
-      setFlagsFromString("--expose-gc"); // takes effect in new contexts only
-      collect = runInNewContext("gc");
-    }
-    collect?.({ type: "minor" });
-  };
+/**
+ * Counts a stream's bytes, and scavenges every few megabytes. All streams share the count, because two scavenges in a
+ * row would promote every buffer in use.
+ */
+export function countStreamBytes(bytes: number): void {
+  total += bytes;
+  if (total < scavengeBytes) return;
+  total = 0;
+  if (collect === undefined) {
+    setFlagsFromString("--expose-gc"); // takes effect in new contexts only
+    collect = runInNewContext("gc");
+  }
+  collect?.({ type: "minor" });
 }

@@ -1,6 +1,6 @@
 import { Duplex, type Writable } from "node:stream";
 import { drained, WeftError } from "../../core/index.ts";
-import { bufferCollector } from "./buffer-garbage.ts";
+import { countStreamBytes } from "./buffer-garbage.ts";
 
 /** How far a writer may get ahead of its reader. Allows about 30 MB/s at a round-trip time of 30 ms. */
 export const windowBytes = 2 * 1024 * 1024;
@@ -22,7 +22,6 @@ export class RpcStream extends Duplex {
   /** Continues a write that ran out of credit. */
   #resumeWrite: (() => void) | undefined;
   #hasPeerEnded = false;
-  readonly #countBytes = bufferCollector();
 
   constructor(send: SendFrame) {
     super();
@@ -36,7 +35,7 @@ export class RpcStream extends Duplex {
       case "data":
         this.#received += payload.length;
         if (this.#received > windowBytes) throw new RangeError("flow control window exceeded");
-        this.#countBytes(payload.length);
+        countStreamBytes(payload.length);
         this.push(payload);
         break;
       case "credit":
@@ -85,7 +84,7 @@ export class RpcStream extends Duplex {
     while (rest.length > 0 && this.#credit > 0) {
       const chunk = rest.subarray(0, Math.min(this.#credit, maxChunkBytes));
       this.#credit -= chunk.length;
-      this.#countBytes(chunk.length);
+      countStreamBytes(chunk.length);
       this.#send("data", chunk);
       rest = rest.subarray(chunk.length);
     }

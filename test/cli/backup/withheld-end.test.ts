@@ -16,11 +16,18 @@ test("tar rejects the output at every point before the archive is complete", asy
 
   let output = Buffer.alloc(0);
   let checks = 0;
-  for await (const chunk of withheldEnd(chunks)) {
+  for await (const chunk of withheldEnd(chunks, 1)) {
     assert.equal(spawnSync("tar", ["-t"], { input: output }).status, 2, `after ${output.length} bytes`);
     output = Buffer.concat([output, chunk]);
     checks++;
   }
   assert.ok(output.equals(archive));
   assert.ok(checks > 20);
+});
+
+test("passes on small chunks in batches of a megabyte", async () => {
+  const chunks = Array.from({ length: 100 }, (_, at) => Buffer.alloc(64 * 1024, at));
+  const output = await Array.fromAsync(withheldEnd(chunks));
+  assert.equal(output.length, 7);
+  assert.ok(Buffer.concat(output).equals(Buffer.concat(chunks)));
 });
