@@ -108,6 +108,15 @@ export class Builder {
     await reading;
   }
 
+  /** Pushes an image to a plain HTTP registry, until the signal from `deadline` aborts. Returns whether it did. */
+  async push(image: string, target: string, deadline: () => AbortSignal): Promise<boolean> {
+    const push = async (...args: readonly string[]) =>
+      (await this.#query(["push", ...args], buildTimeoutMs, deadline())) !== undefined;
+    if (this.#name === "podman") return push("--tls-verify=false", withTag(image), `docker://${target}`);
+    if ((await this.#query(["tag", withTag(image), target])) === undefined) return false;
+    return push(target).finally(() => this.#query(["rmi", "--no-prune", target]));
+  }
+
   /** Describes the builder's image, unless it is known to be pulled from or pushed to the repository in its name. */
   async localImage(Name: string): Promise<LocalImage | undefined> {
     const image = await this.#inspect(Name);
@@ -122,9 +131,14 @@ export class Builder {
   }
 
   /** Returns a command's output, or undefined if it fails. */
-  async #query(args: readonly string[], timeout = queryTimeoutMs): Promise<string | undefined> {
+  async #query(
+    args: readonly string[],
+    timeout = queryTimeoutMs,
+    signal?: AbortSignal,
+  ): Promise<string | undefined> {
     const { env } = this.#environment;
     const child = spawn(this.#path, args, { env, stdio: ["ignore", "pipe", "ignore"], timeout });
+    signal?.addEventListener("abort", () => child.kill());
     const [chunks, [code]] = await Promise.all([child.stdout.toArray(), once(child, "close")]);
     return code === 0 ? Buffer.concat(chunks).toString() : undefined;
   }

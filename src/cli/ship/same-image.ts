@@ -13,7 +13,7 @@ const Config = z.object({ config: z.record(z.string(), z.unknown()).nullish() })
  * reveals the config, so such an image is compared by its creation time and by all that affects a container.
  */
 export function isSameImage(local: InspectedImage, shipped: ShippedImage): boolean {
-  if (shipped.id === local.Id.replace(/^(sha256:)?/, "sha256:")) return true; // Podman omits the prefix
+  if (shipped.id === digestOf(local)) return true;
   const isInContainerd = local.Descriptor || local.RepoDigests?.some((name) => name.endsWith(`@${local.Id}`));
   if (!isInContainerd) return false;
   const { config } = Config.parse(JSON.parse(shipped.config.toString()));
@@ -22,6 +22,11 @@ export function isSameImage(local: InspectedImage, shipped: ShippedImage): boole
     Math.max(Date.parse(local.Created ?? "") || 0, 0) === shipped.created &&
     isDeepStrictEqual(withoutDefaults(local.Config), withoutDefaults(config))
   );
+}
+
+/** Returns the image's ID as a digest. Podman omits the prefix. */
+export function digestOf({ Id }: InspectedImage): string {
+  return Id.replace(/^(sha256:)?/, "sha256:");
 }
 
 /** Docker reports unset fields as empty, while a config may omit them. */

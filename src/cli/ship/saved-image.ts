@@ -1,6 +1,7 @@
-// Gets an image out of the builder at the lowest cost. If the manager has the image, nothing is exported. Otherwise the
-// export is read as a stream, and only the files that the manager may lack are written to disk. They must wait there,
-// because the config can come last, and the deploy is checked before anything is uploaded.
+// Gets an image out of the builder at the lowest cost. If the manager has the image, nothing is exported. If it has some
+// of the layers, the builder pushes the others. Failing that, an export is read as a stream, and only the files that the
+// manager may lack are written to disk. They must wait there, because the config can come last, and the deploy is
+// checked before anything is uploaded.
 
 import { existsSync, mkdtempSync, readFileSync } from "node:fs";
 import { join, posix } from "node:path";
@@ -11,6 +12,7 @@ import { byteSizeText, WeftError } from "../../core/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import { Progress } from "../text/progress.ts";
 import type { Builder } from "./builder.ts";
+import { type Export, pushImage } from "./pushed-image.ts";
 import { isSameImage } from "./same-image.ts";
 
 const Manifest = z.tuple([z.object({ Config: z.string(), Layers: z.array(z.string()) })]);
@@ -23,11 +25,6 @@ export interface SavedImage extends ShippedImage {
   readonly isStored: boolean;
   /** Returns the path of a layer, which may be compressed. Throws like {@link saveImage}. */
   fileOf(layer: string): Promise<string>;
-}
-
-interface Export extends ShippedImage {
-  /** The paths of the layers that were kept, by digest. */
-  readonly files: ReadonlyMap<string, string>;
 }
 
 /**
@@ -52,8 +49,18 @@ export async function saveImage(
   const stored = Configs.map((config) => shippedImageOf(Buffer.from(config))).find(
     (one) => local !== undefined && isSameImage(local, one),
   );
+  const pushNewLayers = async () => {
+    if (local === undefined || Layers.length === 0) return undefined; // an export skips the engine's slow gzip
+    const progress = new Progress(context.environment);
+    const dir = mkdtempSync(join(scratch, "image-"));
+    progress.showBusy(`image ${name}: exporting its new layers`);
+    const digests = new Set(Layers.map(({ Digest }) => Digest));
+    return pushImage(builder, name, local, digests, dir).finally(() => progress.clear());
+  };
   const image =
-    stored === undefined ? await exportWithout(Layers) : { ...stored, files: new Map<string, string>() };
+    stored === undefined
+      ? ((await pushNewLayers()) ?? (await exportWithout(Layers)))
+      : { ...stored, files: new Map<string, string>() };
   if (image === undefined) return undefined;
 
   // The manager asks for a skipped layer if it has just removed it, or if its size matched another layer's.

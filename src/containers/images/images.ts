@@ -241,7 +241,7 @@ export class Images implements ImageOperations {
       this.#changes.add(signal, async (unpacking) => {
         // No sweep runs during a change, so these layers stay even if their images are removed.
         const present = this.#store.digestsOf(imageTable.list(this.#init.records));
-        const content = read({ omitted: sharedLayerCount(layers, present) });
+        const content = read({ omitted: sharedLayerCount(layers, present), keepsZstd: true });
         checkFreeSpace(this.#store.dir, 2 * content.bytes); // the archive, and at least as much unpacked
         const file = await saveArchive(content, unpacking);
         const image = await unpack(unpacking, { reference: `docker-archive:${file}` });

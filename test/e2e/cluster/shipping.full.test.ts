@@ -42,13 +42,17 @@ clusterTests()(
       shell(lab, one, `cd /var/lib/app && ${line} > ../log 2>&1 && cat ../log || { cat ../log >&2; false; }`);
     const deploy = (builder: string, version: string) =>
       inProject(`echo ${version} > version && WEFT_BUILDER=${builder} weft stack deploy app`);
-    const assertNoExport = async (builder: string) => {
+    const assertNoExport = async (builder: string, next: string) => {
       const wrapper = `#!/bin/sh\n[ "$1" != save ] && PATH=\${PATH#*:} exec ${builder} "$@"\n`;
       await inProject("mkdir -p ../no-save");
       writeFileSync(`/proc/${one.pid}/root/var/lib/no-save/${builder}`, wrapper, { mode: 0o755 });
       const command = `PATH=/var/lib/no-save:$PATH WEFT_BUILDER=${builder} weft stack deploy`;
       assert.match(await inProject(`${command} app`), /^(?!.*upload).*1 service unchanged/s);
       await inProject(`${command} --dry-run app`);
+      const changed = await inProject(`echo ${next} > version && ${command} app`);
+      assert.match(changed, /uploaded 1 of 3 layers.*app_web will be updated/s);
+      await assertRuns(next);
+      assert.doesNotMatch(await inProject(`${builder} images --digests`), /127\.0\.0\.1/);
     };
     const assertRuns = async (version: string, file = "/version") => {
       const tasks = (await one.client.tasks("app_web")).filter(({ State }) => State === "running");
@@ -58,9 +62,7 @@ clusterTests()(
 
     assert.match(await deploy("docker", "v1"), /uploaded 3 of 3 layers/);
     await assertRuns("v1");
-    await assertNoExport("docker");
-    assert.match(await deploy("docker", "v2"), /uploaded 1 of 3 layers.*app_web will be updated/s);
-    await assertRuns("v2");
+    await assertNoExport("docker", "v2");
     await one.ok("service", "rollback", "app_web");
     await assertRuns("v1");
 
@@ -73,14 +75,14 @@ clusterTests()(
     await buildByHand("podman", "v3");
     await deploy("podman", "v4");
     await assertRuns("v4");
-    await assertNoExport("podman");
+    await assertNoExport("podman", "v4.1");
 
     await one.ok("service", "update", "--constraint-add", "node.role==worker", "app_web");
     await shell(lab, one, `${stopDocker("TERM")}\n${startDocker(containerdStore)}`);
     await inProject("tar -C ../rootfs -c . | docker import - box");
     await deploy("docker", "v5");
     await assertRuns("v5");
-    await assertNoExport("docker");
+    await assertNoExport("docker", "v5.1");
     await buildByHand("docker", "v6");
 
     // The containerd store exports layers with their original compression.
