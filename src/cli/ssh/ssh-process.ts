@@ -96,10 +96,11 @@ function loginAttemptsFor(
   if (process.platform === "win32") return [inForeground];
   if (isBatch || hasTerminal?.() !== true) return [{ isDetached: true, isBatch, options }];
   const { usesProxy, isTransientMaster } = config ?? sshConfigOf(address, env);
-  if (isTransientMaster) options.push("-o", "ControlMaster=no");
+  const noMaster = isTransientMaster ? ["-o", "ControlMaster=no"] : [];
   // A jump host's ssh doesn't inherit BatchMode. Without a terminal, it would send empty passwords and could
-  // lock the user out.
-  if (usesProxy) return [inForeground];
+  // lock the user out. It also stays in this command's process group, where Ctrl-C would end a shared connection.
+  if (usesProxy) return [{ ...inForeground, options: noMaster }];
+  options.push(...noMaster);
   return [{ isDetached: true, isBatch: true, options }, inForeground];
 }
 

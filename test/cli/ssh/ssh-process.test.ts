@@ -121,6 +121,22 @@ test("disables ControlMaster unless ControlPersist is set", async () => {
     );
 });
 
+test("a login through a jump host becomes a control master only outside a terminal", async () => {
+  for (const hasTerminal of [true, false])
+    await withFakeSsh(`[ "$1" = -G ] && echo proxyjump gate; exit`, async ({ env, logins, dir }) => {
+      const environment = {
+        env,
+        stderr: new PassThrough(),
+        terminals: () => ({ stderr: false }),
+        hasTerminal: () => hasTerminal,
+      };
+      const options = { controlSocket: `${dir}/master` };
+      const ssh = new SshProcess(parseSshAddress("ssh://east"), "true", environment, options);
+      await assert.rejects(ssh.login("hello").finally(ssh.close));
+      assert.equal(logins()[0]?.args.includes("ControlMaster=auto"), !hasTerminal);
+    });
+});
+
 test("a malicious remote daemon cannot steal registry credentials or inject shell commands", (t) => {
   const { service, calls } = fakeService({
     networks: () => ["app", "a$(id)"].map((Name) => ({ ...sampleNetwork, Name })),
