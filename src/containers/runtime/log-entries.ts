@@ -7,6 +7,8 @@ export interface LogFile {
   readonly file: FileHandle;
   /** If the preceding file is missing, the log entry that says so. */
   readonly gap: Buffer | undefined;
+  /** Where to stop reading, even if the file has grown. */
+  readonly size?: number;
 }
 
 /** The offset `at` in the log's file number `index`, counting from the oldest. */
@@ -35,9 +37,10 @@ export async function* entriesBefore(
   isRelevant: (block: Buffer) => boolean,
   from?: Position,
 ) {
-  for (const [index, { file }] of [...files.entries()].slice(0, from && from.index + 1).reverse()) {
+  for (const [index, { file, size }] of [...files.entries()].slice(0, from && from.index + 1).reverse()) {
     let rest = Buffer.alloc(0);
-    for (let end = index === from?.index ? from.at : (await file.stat()).size; end > 0; end -= chunkBytes) {
+    const last = index === from?.index ? from.at : (size ?? (await file.stat()).size);
+    for (let end = last; end > 0; end -= chunkBytes) {
       const start = Math.max(0, end - chunkBytes);
       const text = Buffer.concat([await readAt(file, start, end - start), rest]);
       rest = text.subarray(0, start === 0 ? 0 : text.indexOf(newline) + 1); // may begin in the preceding chunk

@@ -43,6 +43,10 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
   try {
     let generation = await openNewer(path, 0, files);
     if (follow) changes = new LogWatcher(path, options);
+    // A busy container would otherwise add lines between finding the start and reaching the end.
+    const newest = files.at(-1);
+    if (newest !== undefined && tail !== undefined && !follow)
+      files[files.length - 1] = { ...newest, size: (await newest.file.stat()).size };
     const isFromBeginning = tail === undefined && since === undefined;
     const start = isFromBeginning ? { index: 0, at: 0 } : await findStart(files, { tail, since });
     const skipped: OpenLines = new Set();
@@ -62,8 +66,9 @@ export async function* readLog(path: string, options: LogOptions = {}): AsyncGen
       // Check for the end before reading, so that the container's final lines aren't missed.
       const isLast = changes === undefined || changes.ended;
       const change = changes?.next();
-      const isReplaced = index < files.length - 1 || (await isRotated(file, path));
-      for await (const { entries, end } of blocksAfter(file, offset)) {
+      const size = files[index]?.size;
+      const isReplaced = index < files.length - 1 || (size === undefined && (await isRotated(file, path)));
+      for await (const { entries, end } of blocksAfter(file, offset, size)) {
         if (signal?.aborted) return;
         offset = end;
         yield* handleCutLines([...unchecked].filter((stream) => entries.includes(` ${stream} `)));

@@ -145,3 +145,14 @@ test("a line that spans a missing file is marked there, but not at an earlier ga
     `${textOf([begun])}gap\n${textOf([end])}`,
   );
 });
+
+test("a tail ends where the log did when the reading began", async (t) => {
+  const entry = { time: 0, stream: "stdout", tag: "F", length: 40_000 };
+  const path = logOf(t, Array(6).fill(entry), 1, 2);
+  let text = "";
+  for await (const block of readLog(path, { tail: 3 })) {
+    if (text === "") appendFileSync(path, textOf([entry, entry]));
+    text += block;
+  }
+  assert.equal(text.length, textOf([entry, entry, entry]).length);
+});
