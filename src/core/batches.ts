@@ -10,20 +10,23 @@ export class Batcher<Item> {
   readonly #queue: Item[] = [];
   #queuedSize = 0;
   #sent: Promise<unknown> = Promise.resolve();
+  #hasFailed = false;
 
   /** `send` gets one batch at a time. Once it rejects, nothing more is sent. */
   constructor(send: (items: readonly Item[]) => Promise<unknown>) {
     this.#send = send;
   }
 
-  /** Queues an item. If the queue is full, waits until it has been sent, and throws if sending has failed. */
+  /** Queues an item. If the queue is full, waits until it has been sent. Throws if sending has failed. */
   async add(item: Item, size: number): Promise<void> {
     if (this.#queue.push(item) === 1) {
       this.#sent = this.#sendAfter(this.#sent);
-      this.#sent.catch(() => {}); // a later `add` or the disposal throws it
+      this.#sent.catch(() => {
+        this.#hasFailed = true; // the next `add` or the disposal throws the error
+      });
     }
     this.#queuedSize += size;
-    if (this.#queuedSize >= maxQueuedSize) await this.#sent;
+    if (this.#hasFailed || this.#queuedSize >= maxQueuedSize) await this.#sent;
   }
 
   /** Waits until every item has been sent. Throws if sending has failed. */

@@ -36,6 +36,7 @@ test("reports a failure to send", async () => {
   const batcher = new Batcher<number>(() => Promise.reject(new Error("disk full")));
   await batcher.add(1, 1);
   await turn();
+  await assert.rejects(batcher.add(2, 1), /disk full/);
   await assert.rejects(batcher[Symbol.asyncDispose](), /disk full/);
 });
 
