@@ -9,6 +9,19 @@ export function parseUntrustedJson(
   text: string,
   reviver?: (key: string, value: unknown) => unknown,
 ): unknown {
+  if (countUpTo(text, "{") + countUpTo(text, "[") > maxDepth) checkDepth(text);
+  return JSON.parse(text, reviver);
+}
+
+/** Counts a character up to just past the limit. That is much faster than scanning, and settles most messages. */
+function countUpTo(text: string, character: string): number {
+  let count = 0;
+  for (let at = text.indexOf(character); at >= 0 && count <= maxDepth; at = text.indexOf(character, at + 1))
+    count++;
+  return count;
+}
+
+function checkDepth(text: string): void {
   let depth = 0;
   let isInString = false;
   for (let at = 0; at < text.length; at++) {
@@ -20,7 +33,6 @@ export function parseUntrustedJson(
     else if ((character === "[" || character === "{") && ++depth > maxDepth)
       throw new SyntaxError(`maximum nesting depth of ${maxDepth} exceeded`);
   }
-  return JSON.parse(text, reviver);
 }
 
 /** Returns undefined if `text` is not valid JSON. */
