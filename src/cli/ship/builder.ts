@@ -1,4 +1,4 @@
-import { type ChildProcessWithoutNullStreams, spawn } from "node:child_process";
+import { type ChildProcessWithoutNullStreams, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { delimiter } from "node:path";
 import { z } from "zod";
@@ -7,6 +7,7 @@ import { parseImageName } from "../../containers/images/registry/index.ts";
 import { findExecutable, WeftError } from "../../core/index.ts";
 import type { Build } from "../compose/index.ts";
 import type { CliEnvironment } from "../framework/context.ts";
+import { withCleanup } from "./with-cleanup.ts";
 
 const builderNames = ["docker", "podman"] as const;
 type BuilderName = (typeof builderNames)[number];
@@ -22,6 +23,7 @@ const InspectedImage = z.object({
   RepoDigests: Names,
   Architecture: z.string().nullish(),
   Created: z.string().nullish(),
+  Size: z.number().nullish(),
   Config: z.record(z.string(), z.unknown()).nullish(),
   RootFS: z.object({ Layers: LayerDigests.nullish() }).nullish(),
   Parent: z.string().nullish(),
@@ -114,7 +116,11 @@ export class Builder {
       (await this.#query(["push", ...args], buildTimeoutMs, deadline())) !== undefined;
     if (this.#name === "podman") return push("--tls-verify=false", withTag(image), `docker://${target}`);
     if ((await this.#query(["tag", withTag(image), target])) === undefined) return false;
-    return push(target).finally(() => this.#query(["rmi", "--no-prune", target]));
+    const options = { env: this.#environment.env, timeout: queryTimeoutMs };
+    return withCleanup(
+      () => push(target),
+      () => spawnSync(this.#path, ["rmi", "--no-prune", target], options),
+    );
   }
 
   /** Describes the builder's image, unless it is known to be pulled from or pushed to the repository in its name. */

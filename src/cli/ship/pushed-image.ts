@@ -4,10 +4,10 @@
 
 import { readFileSync } from "node:fs";
 import { z } from "zod";
-import { type ShippedImage, shippedImageOf } from "../../api/index.ts";
+import { type ShippedImage, type StoredContent, shippedImageOf } from "../../api/index.ts";
 import type { Builder, InspectedImage } from "./builder.ts";
 import { PushEndpoint } from "./push-endpoint.ts";
-import { digestOf, isSameImage } from "./same-image.ts";
+import { digestOf, isInContainerd, isSameImage } from "./same-image.ts";
 
 /** An engine in a VM or on another host has its own loopback address, and may keep retrying. */
 const connectTimeoutMs = 2000;
@@ -21,6 +21,14 @@ const Config = z.object({ rootfs: z.object({ diff_ids: z.array(z.string()) }) })
 export interface Export extends ShippedImage {
   /** The paths of those layers, by digest. */
   readonly files: ReadonlyMap<string, string>;
+}
+
+/**
+ * The containerd store pushes layers as it stores them. Other stores compress them with gzip, which is slower than an
+ * export of a mostly new image. The manager's sizes are compressed, so a tenth stands for about a third of the image.
+ */
+export function isPushFaster(local: InspectedImage, stored: StoredContent["Layers"]): boolean {
+  return isInContainerd(local) || 10 * stored.reduce((sum, { Size }) => sum + Size, 0) > (local.Size ?? 0);
 }
 
 /** Writes the layers that aren't `stored` into `dir`. Returns undefined if the builder can't push them there. */

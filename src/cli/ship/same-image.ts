@@ -14,14 +14,18 @@ const Config = z.object({ config: z.record(z.string(), z.unknown()).nullish() })
  */
 export function isSameImage(local: InspectedImage, shipped: ShippedImage): boolean {
   if (shipped.id === digestOf(local)) return true;
-  const isInContainerd = local.Descriptor || local.RepoDigests?.some((name) => name.endsWith(`@${local.Id}`));
-  if (!isInContainerd) return false;
+  if (!isInContainerd(local)) return false;
   const { config } = Config.parse(JSON.parse(shipped.config.toString()));
   return (
     local.Architecture === shipped.architecture &&
     Math.max(Date.parse(local.Created ?? "") || 0, 0) === shipped.created &&
     isDeepStrictEqual(withoutDefaults(local.Config), withoutDefaults(config))
   );
+}
+
+/** Whether the image is in Docker's containerd store. */
+export function isInContainerd({ Id, Descriptor, RepoDigests }: InspectedImage): boolean {
+  return Boolean(Descriptor || RepoDigests?.some((name) => name.endsWith(`@${Id}`)));
 }
 
 /** Returns the image's ID as a digest. Podman omits the prefix. */

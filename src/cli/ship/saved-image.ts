@@ -1,7 +1,7 @@
-// Gets an image out of the builder at the lowest cost. If the manager has the image, nothing is exported. If it has some
-// of the layers, the builder pushes the others. Failing that, an export is read as a stream, and only the files that the
-// manager may lack are written to disk. They must wait there, because the config can come last, and the deploy is
-// checked before anything is uploaded.
+// Gets an image out of the builder at the lowest cost. If the manager has the image, nothing is exported. Otherwise the
+// builder pushes the new layers, or an export is read as a stream, and only the files that the manager may lack are
+// written to disk. They must wait there, because the config can come last, and the deploy is checked before anything
+// is uploaded.
 
 import { existsSync, mkdtempSync, readFileSync } from "node:fs";
 import { join, posix } from "node:path";
@@ -12,7 +12,7 @@ import { byteSizeText, WeftError } from "../../core/index.ts";
 import type { CliContext } from "../framework/context.ts";
 import { Progress } from "../text/progress.ts";
 import type { Builder } from "./builder.ts";
-import { type Export, pushImage } from "./pushed-image.ts";
+import { type Export, isPushFaster, pushImage } from "./pushed-image.ts";
 import { isSameImage } from "./same-image.ts";
 
 const Manifest = z.tuple([z.object({ Config: z.string(), Layers: z.array(z.string()) })]);
@@ -50,7 +50,7 @@ export async function saveImage(
     (one) => local !== undefined && isSameImage(local, one),
   );
   const pushNewLayers = async () => {
-    if (local === undefined || Layers.length === 0) return undefined; // an export skips the engine's slow gzip
+    if (local === undefined || !isPushFaster(local, Layers)) return undefined;
     const progress = new Progress(context.environment);
     const dir = mkdtempSync(join(scratch, "image-"));
     progress.showBusy(`image ${name}: exporting its new layers`);

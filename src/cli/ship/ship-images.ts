@@ -20,6 +20,7 @@ import { type RegistryOptions, registryAccess } from "../options/registry-option
 import { Builder } from "./builder.ts";
 import { type SavedImage, saveImage } from "./saved-image.ts";
 import { uploadImage } from "./upload-image.ts";
+import { withCleanup } from "./with-cleanup.ts";
 
 export interface ShipOptions extends RegistryOptions {
   /** False for `--no-build`. */
@@ -219,17 +220,11 @@ function pinned(spec: ServiceSpecInput, name: string, image: SavedImage): Servic
   return { ...spec, Constraints: [...constraints], Container: { ...spec.Container, Command } };
 }
 
-/** Runs `work` with a temporary directory. It can hold gigabytes, so it is removed even on Ctrl-C. */
-async function withScratchDir<T>(work: (dir: string) => Promise<T>): Promise<T> {
+/** Runs `work` with a temporary directory, which can hold gigabytes. */
+function withScratchDir<T>(work: (dir: string) => Promise<T>): Promise<T> {
   const dir = mkdtempSync(join(tmpdir(), "weft-images-"));
-  const cleanUp = () => {
-    process.off("SIGINT", interrupt).off("SIGTERM", interrupt);
-    rmSync(dir, { recursive: true, force: true });
-  };
-  const interrupt = (signal: NodeJS.Signals) => {
-    cleanUp();
-    process.kill(process.pid, signal);
-  };
-  process.on("SIGINT", interrupt).on("SIGTERM", interrupt);
-  return work(dir).finally(cleanUp);
+  return withCleanup(
+    () => work(dir),
+    () => rmSync(dir, { recursive: true, force: true }),
+  );
 }

@@ -46,6 +46,12 @@ test("falls back to Podman, and passes secrets and an inline Dockerfile", async 
   assert.equal(log(), "podman build --tag=app --format=docker --file=- /src secret FROM box");
 });
 
+test("removes Docker's temporary tag after a push, even if it fails", async (t) => {
+  const { builder, log } = await find(t, { FAILS: "docker-push" });
+  assert.equal(await builder.push("app", "there", () => new AbortController().signal), false);
+  assert.equal(log(), "docker tag app:latest there\ndocker push there\ndocker rmi --no-prune there");
+});
+
 test("rejects an unknown builder", (t) =>
   assert.rejects(find(t, { WEFT_BUILDER: "kaniko" }), { code: "INVALID_OPTION" }));
 

@@ -5,7 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { PushEndpoint } from "../../../src/cli/ship/push-endpoint.ts";
-import { pushImage } from "../../../src/cli/ship/pushed-image.ts";
+import { isPushFaster, pushImage } from "../../../src/cli/ship/pushed-image.ts";
 import { digestOf } from "../../containers/images/crafted-image.ts";
 import { scratchDir } from "../../services/shipping/sample-image.ts";
 
@@ -83,6 +83,14 @@ test("accepts no other image from whoever reaches the port", async (t) => {
   const others = [imageOf({ config: { Cmd: ["other"] } }), imageOf({}, [base, Buffer.from("other")])];
   for (const local of [inClassic, inContainerd])
     assert.equal(await pushImage(engineWith(others), "app", local, stored, scratchDir(t)), undefined);
+});
+
+test("exports a mostly new image, unless the engine has its layers compressed", () => {
+  const isPushed = (local, Size) => isPushFaster({ ...local, Size: 500e6 }, [{ Digest: Layers[0], Size }]);
+  assert.deepEqual(
+    [isPushed(inClassic, 3e6), isPushed(inClassic, 150e6), isPushed(inContainerd, 0)],
+    [false, true, true],
+  );
 });
 
 test("gives up on an engine that can't push", async (t) => {
