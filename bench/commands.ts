@@ -29,7 +29,7 @@ const comparisons = {
 export function commands(rounds: number): Promise<ClusterScaleFigures> {
   return withHosts(1, async (take) => {
     const manager = take();
-    await formCluster("unencrypted", manager);
+    await formCluster("encrypted", manager);
     return withSshd((sshd) =>
       withDockerd(sshd.netns.path, {}, async ({ socketPath }) => {
         const proxyArgs = [join(import.meta.dirname, "delay-proxy.ts"), proxyPort, 22, roundTripMs].map(

@@ -21,50 +21,56 @@ const tasks = 21;
 /** Measures a standalone host, and a manager and a worker of three nodes. Takes about seven minutes. */
 export function idleCost(): Promise<ClusterScaleFigures> {
   return withStandaloneHosts((standalone) =>
-    withClusters(async (weft, swarm) => {
-      const hosts = [
-        { role: "standalone", ...standalone },
-        ...["manager", "worker"].map((role, at) => ({
-          role,
-          weft: weft.initPids[at] ?? 0,
-          docker: swarm.initPids[at] ?? 0,
-        })),
-      ];
-      const sample = (condition: string) =>
-        Promise.all(
-          hosts.map(async ({ role, ...inits }) => {
-            const [ours, theirs] = await Promise.all([cpuPerMinute(inits.weft), cpuPerMinute(inits.docker)]);
-            return [`idle CPU per minute, ${role}${condition}`, compared(ours, theirs, "ms")];
-          }),
-        );
-      await setTimeout(settleMs);
-      const quiet = await sample("");
+    withClusters(
+      async (weft, swarm) => {
+        const hosts = [
+          { role: "standalone", ...standalone },
+          ...["manager", "worker"].map((role, at) => ({
+            role,
+            weft: weft.initPids[at] ?? 0,
+            docker: swarm.initPids[at] ?? 0,
+          })),
+        ];
+        const sample = (condition: string) =>
+          Promise.all(
+            hosts.map(async ({ role, ...inits }) => {
+              const [ours, theirs] = await Promise.all([
+                cpuPerMinute(inits.weft),
+                cpuPerMinute(inits.docker),
+              ]);
+              return [`idle CPU per minute, ${role}${condition}`, compared(ours, theirs, "ms")];
+            }),
+          );
+        await setTimeout(settleMs);
+        const quiet = await sample("");
 
-      const clients = hosts.map(
-        ({ weft }) => new WeftClient({ socketPath: `/proc/${weft}/root/run/weft/weft.sock` }),
-      );
-      const scrape = () => Promise.all(clients.map((client) => client.metrics()));
-      await scrape();
-      const scraper = setInterval(scrape, scrapeIntervalMs);
-      const scraped = await sample(", weft scraped every 15 s").finally(() => clearInterval(scraper));
-
-      const options = "--no-resolve-image --network app --endpoint-mode dnsrr --stop-signal KILL";
-      for (const { run } of [weft, swarm])
-        await run(
-          `service create --detach --name idle --replicas ${tasks} --constraint node.role==manager ${options} busybox sleep 1000000`.split(
-            " ",
-          ),
+        const clients = hosts.map(
+          ({ weft }) => new WeftClient({ socketPath: `/proc/${weft}/root/run/weft/weft.sock` }),
         );
-      for (const { containers } of [weft, swarm])
-        while (sum(await containers()) < tasks) await setTimeout(1000);
-      await setTimeout(settleMs);
-      const memory = hosts.slice(0, 2).map(({ role, ...inits }) => {
-        const total = (init: number) => sum(daemonsUnder(init).map(memoryOf));
-        const what = role === "manager" ? `manager with ${tasks} tasks` : role;
-        return [`memory (PSS), ${what}`, compared(total(inits.weft), total(inits.docker), "MB")];
-      });
-      return Object.fromEntries([...quiet, ...scraped, ...memory]);
-    }),
+        const scrape = () => Promise.all(clients.map((client) => client.metrics()));
+        await scrape();
+        const scraper = setInterval(scrape, scrapeIntervalMs);
+        const scraped = await sample(", weft scraped every 15 s").finally(() => clearInterval(scraper));
+
+        const options = "--no-resolve-image --network app --endpoint-mode dnsrr --stop-signal KILL";
+        for (const { run } of [weft, swarm])
+          await run(
+            `service create --detach --name idle --replicas ${tasks} --constraint node.role==manager ${options} busybox sleep 1000000`.split(
+              " ",
+            ),
+          );
+        for (const { containers } of [weft, swarm])
+          while (sum(await containers()) < tasks) await setTimeout(1000);
+        await setTimeout(settleMs);
+        const memory = hosts.slice(0, 2).map(({ role, ...inits }) => {
+          const total = (init: number) => sum(daemonsUnder(init).map(memoryOf));
+          const what = role === "manager" ? `manager with ${tasks} tasks` : role;
+          return [`memory (PSS), ${what}`, compared(total(inits.weft), total(inits.docker), "MB")];
+        });
+        return Object.fromEntries([...quiet, ...scraped, ...memory]);
+      },
+      { isEncrypted: false },
+    ),
   );
 }
 

@@ -15,7 +15,7 @@ const downloadBytes = 100_000_000;
 export async function portForward(): Promise<ClusterScaleFigures> {
   const lab = new TestLab();
   try {
-    await lab.ok("up", "--wireguard=false");
+    await lab.ok("up");
     const [manager] = lab.nodes.map((node) => new TestNode(lab, node));
     if (manager === undefined) throw new Error("too few lab nodes");
     const script = `busybox nc -ll -p 9 -e dd if=/dev/zero bs=${downloadBytes / 100} count=100 status=none & exec busybox nc -ll -p 7 -e cat`;

@@ -43,7 +43,7 @@ export async function shipping(rounds: number): Promise<ClusterScaleFigures> {
     const lab = new TestLab();
     await using cleanup = new AsyncDisposableStack();
     cleanup.defer(() => lab.remove());
-    await lab.ok("up", "--nodes", "2", "--wireguard=false");
+    await lab.ok("up", "--nodes", "2");
     for (const [what, result] of await measure(lab, options, rounds))
       rows.push([`${what}, ${store} store`, result]);
   }
@@ -71,6 +71,7 @@ async function measure(lab: TestLab, options: string, rounds: number) {
     return { wallMs: real * 1000, cpuMs: (user + system) * 1000 };
   };
   const withDaemons = async (work: () => Promise<Cost>): Promise<Cost> => {
+    await shell(lab, manager, "sync"); // so that neither side waits for the other's writes
     const before = cpuMsUnder(manager) + cpuMsUnder(worker);
     const { wallMs, cpuMs } = await work();
     return { wallMs, cpuMs: cpuMs + cpuMsUnder(manager) + cpuMsUnder(worker) - before };

@@ -60,8 +60,8 @@ async function race({ run, containers, endpointMode }: Orchestrator): Promise<nu
   return seconds;
 }
 
-async function weftIn(lab: TestLab, dir: string): Promise<Orchestrator> {
-  await lab.ok("up", "--nodes", "3", "--wireguard=false"); // like Swarm
+async function weftIn(lab: TestLab, dir: string, isEncrypted: boolean): Promise<Orchestrator> {
+  await lab.ok("up", "--nodes", "3", `--wireguard=${isEncrypted}`);
   const nodes = lab.nodes.map((node) => new TestNode(lab, node));
   const [image, Path] = [await busyboxImage(dir), "/var/lib/busybox.tar"];
   for (const { pid, client } of nodes) {
@@ -148,6 +148,7 @@ export function idleTraffic(): Promise<ClusterScaleFigures> {
 /** Runs `measure` with a weft cluster and a swarm, each with an overlay network. */
 export function withClusters(
   measure: (weft: Orchestrator, swarm: Orchestrator) => Promise<ClusterScaleFigures>,
+  { isEncrypted = true } = {},
 ): Promise<ClusterScaleFigures> {
   return withNetns(["wires", "one", "two", "three"], async ({ wires, ...hosts }) => {
     const [lab, dir] = [new TestLab(), mkdtempSync(join(tmpdir(), "weft-bench-"))];
@@ -158,7 +159,10 @@ export function withClusters(
         plugHost(wires, host, engines.length + 1);
         engines.push(await Dockerd.start(host.path));
       }
-      const [weft, swarm] = [await weftIn(lab, dir), await swarmOf(engines, Object.values(hosts))];
+      const [weft, swarm] = [
+        await weftIn(lab, dir, isEncrypted),
+        await swarmOf(engines, Object.values(hosts)),
+      ];
       for (const { run } of [weft, swarm]) await run(network);
       return await measure(weft, swarm);
     } finally {
