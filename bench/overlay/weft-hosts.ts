@@ -15,7 +15,7 @@ export async function withWeftHosts(
   await withHost(first, (one) =>
     withHost(first + 1, async (two) => {
       const { ipv4 } = underlayOf(first);
-      await one.ok("cluster", "init", "--advertise-addr", ipv4);
+      await one.ok("cluster", "init", "--advertise-addr", ipv4, "--wireguard=false");
       const token = await one.ok("cluster", "join-token", "worker", "-q");
       await two.ok("cluster", "join", "--token", token, ipv4);
       await one.ok("network", "create", "-d", "overlay", network);
