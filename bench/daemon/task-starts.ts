@@ -40,7 +40,7 @@ async function createService(daemon: TestDaemon): Promise<void> {
   writeFileSync(Path, await busyboxImage(daemon.dir));
   await daemon.client.importImage({ Path, Name: "busybox" });
   for (const line of [
-    `cluster init --advertise-addr ${hostAddresses.ipv4}`,
+    `cluster init --wireguard=false --advertise-addr ${hostAddresses.ipv4}`,
     "network create -d overlay app",
     "service create --detach --no-resolve-image --name idle --network app --endpoint-mode dnsrr --stop-signal KILL busybox sleep 1000000",
   ])
