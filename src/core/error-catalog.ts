@@ -294,6 +294,7 @@ export const errorCatalog = {
     "Conflict",
     "Another service already has this Traefik name, or serves these requests.",
   ),
+  TRAEFIK_UNROUTABLE: entry("Conflict", "Traefik would drop a service's router. The message names the edit."),
   NODE_NOT_FOUND: entry("NotFound", "No node has this name or ID."),
   NODE_IN_USE: entry(
     "Conflict",

@@ -1,4 +1,4 @@
-// Gathers what route-conflicts.ts needs from the store.
+// Gathers what route-conflicts.ts and lost-routes.ts need from the store.
 
 import { defineFindings, type Finding, type ServiceSpec } from "../../api/index.ts";
 import { stackLabel } from "../../core/index.ts";
@@ -8,7 +8,8 @@ import { isOneOff } from "../model/jobs.ts";
 import { hasEnded, type ServiceRecord, serviceTable } from "../model/records.ts";
 import { proxyPortsOf } from "../model/served-ports.ts";
 import { type TaskIndex, templateFor } from "../scheduler/task-index.ts";
-import { proxyOf, reaches } from "./proxy-warnings.ts";
+import { lostRoutes } from "./lost-routes.ts";
+import { proxyOf, proxySetup, reaches } from "./proxy-warnings.ts";
 import { lastGoodVersion } from "./put-service.ts";
 import { claimsOf } from "./route-claims.ts";
 import { type Claimant, newConflicts, standingConflicts } from "./route-conflicts.ts";
@@ -40,8 +41,9 @@ interface Member {
 }
 
 /**
- * Adds TRAEFIK_CONFLICT to `problems`, or throws it if there is no list, for each route that a request would take from
- * another service. Call it before the transaction writes any service.
+ * Adds TRAEFIK_CONFLICT to `problems` for each route that a request would take from another service, and
+ * TRAEFIK_UNROUTABLE for each that it would break. Without a list, throws them. Call it before the transaction writes
+ * any service.
  */
 export function checkRoutes(
   reader: StoreReader,
@@ -49,7 +51,6 @@ export function checkRoutes(
   request: RouteRequest,
   problems?: StackProblems,
 ): void {
-  if (!request.services.some((spec) => proxyPortsOf(spec) || proxyOf(reader, spec).length > 0)) return;
   const member = (spec: ServiceSpec): Member => ({ spec, stack: spec.Labels[stackLabel] });
   const wanted = request.services.map((spec) => ({ spec, stack: request.name ?? spec.Labels[stackLabel] }));
   const requested = new Set(wanted.map(({ spec }) => spec.Name));
@@ -58,18 +59,22 @@ export function checkRoutes(
 
   const services = serviceTable.list(reader).filter((service) => !isOneOff(service));
   const current = services.map(({ spec }) => member(spec));
+  const changing = [...wanted, ...current.filter((one) => !stays(one))];
+  if (!changing.some(({ spec }) => proxyPortsOf(spec) || proxyOf(reader, spec).length > 0)) return;
   const old = services.flatMap((service) => oldSpecs(reader, index, service)).map(member);
   const pending = pendingServices(reader).filter((one) => !isOwn(one));
   // Within a stack, only the result counts, so that a router can move from one service to another.
   const after = [...wanted, ...[...current, ...old.filter((one) => !isOwn(one)), ...pending].filter(stays)];
   const found = problems ?? new StackProblems();
-  for (const { service, error } of newConflicts({
+  const conflicts = newConflicts({
     before: claimantsOf(reader, [...current, ...old, ...pending]),
     after: claimantsOf(reader, after),
     requested,
     takesRoutes: request.takesRoutes === true,
-  }))
-    found.add("service", service, error);
+  });
+  const setupOf = (members: readonly Member[]) => proxySetup(reader, members.map(labeledSpec));
+  const lost = lostRoutes(setupOf(current), setupOf([...wanted, ...current.filter(stays)]));
+  for (const { service, error } of [...conflicts, ...lost]) found.add("service", service, error);
   if (problems === undefined) found.throwIfAny();
 }
 
@@ -80,6 +85,11 @@ export function routeFindings(reader: StoreReader, services: readonly ServiceRec
   return standingConflicts(proxied).map(({ service, other, subject, message }) =>
     finding("service/proxy-conflict", service, { services: [service, other], subject, message }),
   );
+}
+
+/** A deploy's services get their stack's label only when they are written. */
+function labeledSpec({ spec, stack }: Member): ServiceSpec {
+  return stack === undefined ? spec : { ...spec, Labels: { ...spec.Labels, [stackLabel]: stack } };
 }
 
 /** Returns the specs that a service's old tasks still serve, or that an automatic rollback would restore. */

@@ -13,7 +13,13 @@ import type { StoreReader } from "../../core/store/index.ts";
 import { mayRunOn } from "../model/constraints.ts";
 import { type ServiceRecord, serviceTable, type TaskRecord } from "../model/records.ts";
 import { firstTcpPorts, proxyPortsOf } from "../model/served-ports.ts";
-import { isTraefik, providerSettings, traefikLabelsOf, usesRelay } from "../model/traefik-config.ts";
+import {
+  isTraefik,
+  providerSettings,
+  routerPrefixes,
+  traefikLabelsOf,
+  usesRelay,
+} from "../model/traefik-config.ts";
 
 const portLabel = (service: string) => `traefik.http.services.${service}.loadbalancer.server.port`;
 
@@ -102,13 +108,15 @@ interface Proxy {
 }
 
 /** The cluster's proxies, and the services that have Traefik labels. */
-interface ProxySetup {
+export interface ProxySetup {
   readonly proxies: readonly Proxy[];
   readonly backends: readonly ServiceSpec[];
 }
 
-export function proxySetup(reader: StoreReader): ProxySetup {
-  const all = serviceTable.list(reader).map(({ spec }) => spec);
+export function proxySetup(
+  reader: StoreReader,
+  all: readonly ServiceSpec[] = serviceTable.list(reader).map(({ spec }) => spec),
+): ProxySetup {
   return {
     proxies: all.flatMap((spec) => proxyOf(reader, spec)),
     backends: all.filter((spec) => proxyPortsOf(spec) !== undefined),
@@ -121,12 +129,12 @@ export function proxyWarnings(
   service: ServiceRecord,
   setup: ProxySetup,
 ): readonly Finding[] {
-  const { spec } = service;
-  return [
-    ...socketWarnings(reader, service),
-    ...whyUnrouted(spec, setup.proxies),
-    ...routerWarnings(spec, setup),
-  ];
+  return [...socketWarnings(reader, service), ...routingProblems(service.spec, setup)];
+}
+
+/** Reports why Traefik won't route to a service that has its labels. */
+export function routingProblems(spec: ServiceSpec, setup: ProxySetup): readonly Finding[] {
+  return [...whyUnrouted(spec, setup.proxies), ...routerWarnings(spec, setup)];
 }
 
 /** If `spec` is a proxy's, reports the backends in other stacks that get no requests. */
@@ -176,22 +184,18 @@ export function proxyPortWarnings(
 function routerWarnings(spec: ServiceSpec, { proxies, backends }: ProxySetup): readonly Finding[] {
   const near = proxies.filter((proxy) => reaches(proxy, spec));
   if (near.length === 0 || proxyPortsOf(spec) === undefined) return [];
-  const others = backends.filter(
-    (one) => one.Name !== spec.Name && near.some((proxy) => reaches(proxy, one)),
-  );
+  const isNear = (one: ServiceSpec) => near.some((proxy) => reaches(proxy, one));
   const own = traefikLabelsOf(spec);
   const under = (labels: ReadonlyMap<string, string>, prefix: string) =>
     new Map([...labels].filter(([key]) => key.startsWith(prefix)));
-  const routers = new Set(
-    [...own.keys()].flatMap((key) => /^traefik\.\w+\.routers\.[^.]+\./.exec(key) ?? []),
-  );
-  return [...routers].flatMap((prefix) => {
+  return routerPrefixes(own).flatMap((prefix) => {
     const [, protocol, , router = ""] = prefix.split(".");
     const isDefined = (middleware: string) =>
-      [spec, ...others].some(
+      [spec, ...backends].some(
         (one) =>
+          isNear(one) &&
           under(traefikLabelsOf(one), `traefik.${protocol}.middlewares.${middleware.toLowerCase()}.`).size >
-          0,
+            0,
       );
     const missing = (own.get(`${prefix}middlewares`) ?? "")
       .split(",")

@@ -10,6 +10,11 @@ export function traefikLabelsOf({ Labels, Container }: ServiceSpec): ReadonlyMap
   );
 }
 
+/** Returns the start of each router's labels, such as `traefik.http.routers.web.`. */
+export function routerPrefixes(labels: ReadonlyMap<string, string>): string[] {
+  return [...new Set(labels.keys().flatMap((key) => /^traefik\.\w+\.routers\.[^.]+\./.exec(key) ?? []))];
+}
+
 /** Returns Traefik's `providers` options from arguments and variables, in lowercase and without that prefix. */
 export function providerSettings({ Container: { Command } }: ServiceSpec): readonly string[] {
   const variables = Command.Env.map((one) => one.replace(/^TRAEFIK_/, "--").replaceAll("_", "."));

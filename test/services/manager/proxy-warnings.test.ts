@@ -88,12 +88,15 @@ for (const [name, [expected, ...specs]] of Object.entries(cases))
   test(`checks ${name}`, async () => {
     const { cluster, manager } = await ServiceFixture.create(1);
     await cluster.during(manager.createNetwork({ ...front, name: "back" }));
-    const services = [];
-    for (const spec of specs)
-      services.push(
+    // A router that no proxy can use is refused, unless it was there first.
+    const isProxy = (spec) => Number(spec.Container.Command.Image === "traefik:v3");
+    const services = new Map();
+    for (const spec of specs.toSorted((a, b) => isProxy(a) - isProxy(b)))
+      services.set(
+        spec,
         await cluster.during(Services.of(manager).create(ServiceSpec.parse({ ...spec, Replicas: 0 }))),
       );
-    assert.match(serviceWarnings(manager.store, services.at(-1) ?? assert.fail()).join("\n"), expected);
+    assert.match(serviceWarnings(manager.store, services.get(specs.at(-1))).join("\n"), expected);
   });
 
 test("warns if Traefik has no port for a task, or the wrong one", () => {

@@ -148,10 +148,10 @@ test("lists what a deploy predicts for as long as it is true", async () => {
     configurationFindings(world.store, world.services.all()).map(({ Reason, Subject, Level, Certainty }) =>
       [Reason, Subject, Level, Certainty].join(" "),
     );
-  await world.services.create(ServiceSpec.parse(proxy));
   await world.services.create(
     ServiceSpec.parse(site("web", { ...rule("a"), "traefik.http.routers.web.middlewares": "auth" })),
   );
+  await world.services.create(ServiceSpec.parse(proxy));
   assert.deepEqual(listed(), ["service/proxy-unknown-middleware web problem predicted"]);
   await world.services.create(
     ServiceSpec.parse(site("login", { "traefik.http.middlewares.auth.compress": "true" })),
