@@ -21,6 +21,8 @@ export interface Build {
   readonly inlineDockerfile: string | undefined;
   /** Whether the service names an image, which can be pulled if it can't be built. */
   readonly canPull: boolean;
+  /** A key that weft can't pass to the builder, which makes the build impossible. */
+  readonly unsupportedKey?: string;
   /** The `pull_policy`. With `missing` and `never`, an existing image is used instead of building. */
   readonly policy: "build" | "missing" | "never";
   /** Additional names for the image. */
@@ -94,7 +96,7 @@ function buildOf(
     const other = /^service:(.+)/.exec(value.text())?.[1];
     const base = other && buildOf(file, project, other, [...users, key]);
     if (other === undefined) options.push(`--build-context=${name}=${value.text()}`);
-    else if (base) bases[name] = base;
+    else if (base && base.unsupportedKey === undefined) bases[name] = base;
     else value.reject(`service ${other} must be enabled and have a build that doesn't depend on this one`);
   }
   const variables = secrets.flatMap(({ variable }) => variable ?? []);
@@ -113,9 +115,8 @@ function buildOf(
   // Swarm ignores `build`, so an unsupported key must not reject a file that has an image to pull.
   const unsupported = build.unread().find((value) => !isNoOp(value));
   if (unsupported === undefined || !canPull) return result;
-  unsupported.warn("unsupported key. The image will not be built");
   build.entries(); // marks all keys as read
-  return undefined;
+  return { ...result, unsupportedKey: unsupported.path.join(".") };
 }
 
 /** Each deploy counts as a due refresh, so the periodic policies are the same as `always`. */

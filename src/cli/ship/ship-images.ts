@@ -146,17 +146,21 @@ async function findSources(
       if (isShipped.get(image)) sources.set(spec, { image });
       continue;
     }
-    const obstacle = buildObstacle(build, builder, options);
-    if (options.build !== false && (await builder?.reuse(image, build))) sources.set(spec, { image });
-    else if (obstacle === undefined) sources.set(spec, { image, build });
-    else if (!build.canPull)
+    if (options.build !== false && (await builder?.reuse(image, build))) {
+      sources.set(spec, { image });
+      continue;
+    }
+    const obstacle = buildObstacle(build, builder, options, context.environment.env);
+    if (obstacle === undefined) sources.set(spec, { image, build });
+    // A registry's image may be older than the source here, so only the user or the file can choose it.
+    else if (!build.canPull || (obstacle.kind === "cannot-build" && build.policy === "build"))
       throw new WeftError(
         "BUILD_FAILED",
-        `cannot build service ${spec.Name}: ${obstacle}. To pull an image instead, set the image key`,
+        `cannot build service ${spec.Name}: ${obstacle.reason}. To pull an image instead, ${build.canPull ? "pass --no-build" : "set the image key"}`,
       );
-    else if (options.build !== false)
-      await context.printWarnings([
-        `service ${spec.Name} will pull ${image} instead of building it: ${obstacle}`,
+    else if (obstacle.kind !== "turned-off")
+      await context.printNotes([
+        `service ${spec.Name} will pull ${image} instead of building it: ${obstacle.reason}`,
       ]);
   }
   // These images are probably in a registry too, where Swarm would get them.
@@ -164,7 +168,7 @@ async function findSources(
     [...sources.values()].flatMap(({ image, build }) => (build && image.includes("/") ? image : [])),
   );
   if (overridden.size > 0)
-    await context.printWarnings([
+    await context.printNotes([
       `building ${[...overridden].join(", ")} from source. To pull instead, use --no-build`,
     ]);
   return sources;
@@ -188,21 +192,34 @@ async function sourceOf(context: CliContext, image: LocalImage): Promise<ImageSo
   return context.client.imageSource({ ...image, AuthConfig: AuthConfigs[0] });
 }
 
+/** Why an image isn't built. */
+interface BuildObstacle {
+  readonly kind: "turned-off" | "no-source" | "cannot-build";
+  readonly reason: string;
+}
+
 function buildObstacle(
-  { context, file, inlineDockerfile }: Build,
+  { context, file, inlineDockerfile, unsupportedKey }: Build,
   builder: Builder | undefined,
   options: ShipOptions,
-): string | undefined {
-  if (options.build === false) return "--no-build is set";
-  if (isAbsolute(context) && !existsSync(context)) return `build context ${context} does not exist`;
+  env: CliContext["environment"]["env"],
+): BuildObstacle | undefined {
+  if (options.build === false) return { kind: "turned-off", reason: "--no-build is set" };
+  if (env.WEFT_BUILDER === "none") return { kind: "turned-off", reason: "WEFT_BUILDER is none" };
+  if (isAbsolute(context) && !existsSync(context))
+    return { kind: "no-source", reason: `build context ${context} does not exist` };
   // With `build: .`, the context exists even if only the Compose file was copied to the server.
   const files =
     file === undefined
       ? ["Dockerfile", "dockerfile", "Containerfile"].map((name) => join(context, name))
       : [file];
   if (isAbsolute(context) && inlineDockerfile === undefined && !files.some(existsSync))
-    return `${files[0]} does not exist`;
-  return builder === undefined ? "neither Docker nor Podman is available on this machine" : undefined;
+    return { kind: "no-source", reason: `${files[0]} does not exist` };
+  if (unsupportedKey !== undefined)
+    return { kind: "cannot-build", reason: `${unsupportedKey} is not supported` };
+  if (builder === undefined)
+    return { kind: "cannot-build", reason: "neither Docker nor Podman is available on this machine" };
+  return undefined;
 }
 
 function checkArchitecture(name: string, architecture: string, available: ReadonlySet<string>): void {

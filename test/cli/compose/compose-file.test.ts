@@ -105,10 +105,6 @@ for (const [line, field, value] of translations)
 const diagnostics = {
   warnings: [
     [
-      "build: { privileged: true }",
-      "4: services.web.build.privileged: unsupported key. The image will not be built",
-    ],
-    [
       "\nnetworks: { default: { driver: bridge, driver_opts: { a: b } } }",
       "5: networks.default.driver_opts: key ignored",
     ],

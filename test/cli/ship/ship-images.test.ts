@@ -105,8 +105,7 @@ test("builds identical images once, and pins every service that uses them", asyn
 for (const [reason, context, env, flags, warning] of [
   ["the context is missing", "/missing", {}, "", /will pull app .*\/missing does not exist/],
   ["the Dockerfile is missing", "/proc", {}, "", /will pull app .*Dockerfile does not exist/],
-  ["Docker is not running", "$APP", { FAILS: "version" }, "", /will pull app .*neither Docker nor Podman/],
-  ["builders are disabled", "$APP", { WEFT_BUILDER: "none" }, "", /will pull app/],
+  ["builders are disabled", "$APP", { WEFT_BUILDER: "none" }, "", /^$/],
   ["--no-build is set", "$APP", {}, "--no-build ", /^$/],
 ] as const)
   test(`pulls if ${reason}, and fails if there is no image to pull`, async (t) => {
@@ -115,6 +114,24 @@ for (const [reason, context, env, flags, warning] of [
     assert.match(pulled.stderr, warning);
     const failed = await deploy(t, `web: { build: ${context} }`, { env }, flags);
     assert.match(failed.stderr, /cannot build service shop_web/);
+  });
+
+for (const [reason, build, env, message] of [
+  ["Docker is not running", "$APP", { FAILS: "version" }, /neither Docker nor Podman.*pass --no-build/],
+  [
+    "a key is unsupported",
+    "{ context: $APP, privileged: true }",
+    {},
+    /web.build.privileged is not.*--no-build/,
+  ],
+] as const)
+  test(`deploys no older image in place of the source if ${reason}`, async (t) => {
+    const web = `web: { image: app, build: ${build}`;
+    const refused = await deploy(t, `${web} }`, { env });
+    assert.deepEqual([refused.status, refused.images, refused.builds], [1, [], []]);
+    assert.match(refused.stderr, message);
+    assert.deepEqual((await deploy(t, `${web} }`, { env }, "--no-build ")).images, ["app"]);
+    assert.deepEqual((await deploy(t, `${web}, pull_policy: always }`, { env })).images, ["app"]);
   });
 
 for (const [reason, setup, message] of [
@@ -222,9 +239,9 @@ test("updating to a registry image drops the architecture constraint", async (t)
   assert.deepEqual(specs[0]?.Constraints, Spec.Constraints.slice(0, -1));
 });
 
-test("warns when a build replaces a registry image", async (t) => {
+test("says when a build replaces a registry image", async (t) => {
   const { stderr } = await deploy(t, "a: { image: example.org/app, build: $APP }, b: { build: $APP }");
-  assert.match(stderr, /warning: building example.org\/app from source/);
+  assert.match(stderr, /note: building example.org\/app from source/);
 });
 
 const withBase =
