@@ -23,6 +23,7 @@ import {
 import type { ContainerDefaults } from "./container-request.ts";
 import {
   checkCapabilities,
+  checkEnforceable,
   checkRequest,
   initialNetworks,
   warningsFor,
@@ -95,6 +96,7 @@ export class ContainerManager implements ContainerOperations {
     const image = request.Command?.Image === undefined ? undefined : images.find(request.Command.Image);
     const merged = image === undefined ? request : withImage(request, image);
     checkRequest({ id, config: merged }); // the defaults below must not conflict with the request
+    checkEnforceable(merged);
     const config = withDefaults(merged, this.#init.config);
     const draft: ContainerRecord = {
       id,

@@ -1,8 +1,9 @@
 import { existsSync, realpathSync } from "node:fs";
 import { isAbsolute, resolve } from "node:path";
 import type { CommandConfig, EndpointConfig, Mount } from "../api/index.ts";
-import { compact, parseByteSize, WeftError } from "../core/index.ts";
+import { compact, parseByteSize, taskLabel, WeftError } from "../core/index.ts";
 import type { Network } from "../network/cnm/index.ts";
+import { isUnspecified, type PortSpec, parsePortSpecs } from "../network/ports/index.ts";
 import { type ContainerConfig, type ContainerRecord, stopSignalOf } from "./container-record.ts";
 import {
   type ContainerInit,
@@ -172,6 +173,9 @@ function checkCombination(config: ContainerConfig): void {
     NetworkMode !== "" &&
       Netns !== "" &&
       "cannot specify both a network mode and an existing network namespace",
+    NetworkMode === "host" &&
+      parsePortSpecs(config.Ports).some(isRemapped) &&
+      "conflicting options: on the host network, the container listens on its own ports at every address. Remove --publish, or use another network",
     parseNetworkMode(NetworkMode).mode === "shared" && sharedNamespaceConflict(config),
     AutoRemove &&
       Command === undefined &&
@@ -182,6 +186,11 @@ function checkCombination(config: ContainerConfig): void {
       `maximum retry count cannot be used with restart policy '${RestartPolicy.Name}'`,
   ].find((one) => one !== false && one !== undefined);
   if (typeof message === "string") throw new WeftError("INVALID_OPTION", message);
+}
+
+/** Whether a port differs from what a container on the host's network would have anyway. */
+function isRemapped({ hostAddress, hostPorts, port }: PortSpec): boolean {
+  return (hostAddress !== undefined && !isUnspecified(hostAddress)) || (hostPorts?.first ?? port) !== port;
 }
 
 /** Returns Docker's error message if any network settings conflict with `container:` network mode. */
@@ -240,6 +249,17 @@ function privilegesOf({ CapAdd, CapDrop, Privileged }: CommandConfig): Privilege
   return { capabilities: { add: CapAdd, drop: CapDrop }, privileged: Privileged };
 }
 
+/** Throws FEATURE_MISSING if this host would ignore a new container's limit. The managers check those of tasks. */
+export function checkEnforceable({ Command, Labels }: ContainerConfig, cgroupDir?: string): void {
+  if (Command === undefined || taskLabel in Labels) return;
+  const [controller] = supportedLimits(Command, cgroupDir).missing;
+  if (controller !== undefined)
+    throw new WeftError(
+      "FEATURE_MISSING",
+      `cannot enforce the ${controller} limit, because this host has no ${controller} cgroup controller. Remove the limit, or see weft doctor`,
+    );
+}
+
 /** Returns warnings about options that may not behave as the user expects. */
 export function warningsFor(config: ContainerConfig, networks: readonly Network[]): string[] {
   const etc = config.Command?.Mounts.find(
@@ -247,7 +267,6 @@ export function warningsFor(config: ContainerConfig, networks: readonly Network[
   );
   return [
     ...discardedPorts(config, networks),
-    ...(config.Command === undefined ? [] : supportedLimits(config.Command).warnings),
     // The kernel detaches a mount when its mount point file is replaced.
     ...(etc === undefined
       ? []

@@ -50,6 +50,11 @@ async function publish(fixture: ContainerFixture, networks: string, input: Parti
 }
 
 suite("published ports", () => {
+  containerTest("refuses a port or address that the host network can't honor", async (fixture) => {
+    for (const port of ["8080:80", "127.0.0.1:80:80", "[::1]::80"])
+      await assert.rejects(publish(fixture, "host", { Ports: [port] }), /at every address/);
+  });
+
   containerTest("warns when no attached network can publish ports", async (fixture) => {
     await createNetworks(fixture);
     const discarded = "Published ports are discarded when using";
@@ -62,7 +67,7 @@ suite("published ports", () => {
       ["host", "host network mode"],
     ];
     for (const [networks, cause] of causes) {
-      const found = await publish(fixture, networks, { Ports: ["8080:80"] });
+      const found = await publish(fixture, networks, { Ports: ["80:80"] });
       const findings = networks === "host" ? 0 : 1;
       assert.deepEqual(found, { Warnings: [`${discarded} ${cause}`], Ports: "", findings });
     }

@@ -20,6 +20,11 @@ export function portsOf(ports: ComposeValue, budget: Budget): ServicePort[] {
   return [...new Map(all.map((port) => [canonicalJson(port), port])).values()];
 }
 
+/** Whether a port differs from what a container on the host's network would have anyway. */
+export function isRemapped({ HostAddress, Published, Target }: ServicePort): boolean {
+  return ![undefined, "0.0.0.0", "::"].includes(HostAddress) || ![0, Target].includes(Published);
+}
+
 function shortPortOf(text: string): readonly ServicePort[] {
   const [, host = "", range, target] = /^(.*:)?(\d+-\d+):(\d+(?:\/\w+)?)$/.exec(text) ?? [];
   if (range === undefined) return publishedPorts(text);

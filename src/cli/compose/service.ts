@@ -7,7 +7,7 @@ import type { Declarations } from "./declarations.ts";
 import { defaultImageName } from "./service-build.ts";
 import { deploymentOf } from "./service-deploy.ts";
 import { serviceName } from "./service-name.ts";
-import { portsOf } from "./service-ports.ts";
+import { isRemapped, portsOf } from "./service-ports.ts";
 import { argsOf, healthOf, integerOf, isUnlimited, processOf } from "./service-process.ts";
 import { mountsOf, secretsOf } from "./service-volumes.ts";
 
@@ -19,8 +19,10 @@ export function serviceOf(key: string, service: ComposeValue, declarations: Decl
   const ports = service.get("ports");
   const Ports = ports && portsOf(ports, declarations.variables.budget);
   const isOnHost = networks.NetworkMode === "host";
-  if (isOnHost)
-    ports?.warn("key ignored. With host networking, the container listens directly on host ports");
+  if (isOnHost && Ports?.some(isRemapped))
+    ports?.reject(
+      "with host networking, the container listens on its own ports at every address. Remove network_mode or ports",
+    );
   return {
     Name: serviceName(declarations.stack, key),
     ...deploymentOf(service),

@@ -71,24 +71,22 @@ export function missingControllers(dir = cgroupDir): readonly string[] {
 }
 
 /**
- * Drops the memory, CPU and process limits that this host can't enforce, as Docker does, and returns a warning for
- * each. The managers refuse such a service, so a task gets here only if its node wasn't asked.
+ * Drops the memory, CPU and process limits that this host can't enforce, and returns the controllers that it lacks for
+ * them. The managers refuse such a service, so a task gets here only if its node wasn't asked.
  */
 export function supportedLimits(
   { Memory, NanoCpus, PidsLimit }: Readonly<Record<(typeof basicLimits)[number], number>>,
   dir = cgroupDir,
 ) {
   const limits = { Memory, NanoCpus, PidsLimit };
-  const warnings: string[] = [];
+  const missing: string[] = [];
   for (const limit of basicLimits.filter((one) => limits[one] > 0)) {
     const controller = unenforcedLimits(dir).find((one) => one.limit === limit)?.controller;
     if (controller === undefined) continue;
     limits[limit] = 0;
-    warnings.push(
-      `the ${controller} limit is ignored because the host has no ${controller} cgroup controller. Run weft doctor for details`,
-    );
+    missing.push(controller);
   }
-  return { limits, warnings };
+  return { limits, missing };
 }
 
 /** Returns the cgroup v1 hierarchies mounted in `dir`. */

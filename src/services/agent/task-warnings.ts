@@ -10,8 +10,10 @@ export function taskWarnings(task: FilledTask, container: ExecutorContainer, rec
   const [service, node] = [serviceNameOf(task), records.own?.hostname];
   const warnings: string[] = [];
 
-  for (const text of supportedLimits(task.container.Command).warnings)
-    warnings.push(`service ${service} on ${node}: ${text}`);
+  for (const controller of supportedLimits(task.container.Command).missing)
+    warnings.push(
+      `service ${service} on ${node}: the ${controller} limit is ignored because the host has no ${controller} cgroup controller. Run weft doctor for details`,
+    );
 
   const { CapAdd: add, CapDrop: drop, Privileged: privileged } = task.container.Command;
   if (container.isInEngine && needsUserNamespace({ capabilities: { add, drop }, privileged }))

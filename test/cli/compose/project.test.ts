@@ -211,7 +211,9 @@ const diagnosticCases: readonly (readonly [line: string, diagnostic: RegExp, isA
   ["extends: { file: missing.yaml, service: a }", /^a.yml:4: .*cannot read/],
   ["extends: db", /^a.yml:4: .*service "db" not found in .*a.yml/],
   ["x-a: &a [*a]", /invalid YAML: alias a refers to an undefined anchor/],
-  ["network_mode: host\n    ports: [80]", /^a.yml:5: .*With host networking/, true],
+  ["network_mode: host\n    ports: [80, '81:81']", /^$/, true],
+  ["network_mode: host\n    ports: ['8080:80']", /^a.yml:5: .*with host networking/],
+  ["network_mode: host\n    ports: ['127.0.0.1:80:80']", /^a.yml:5: .*at every address/],
   [
     "\nnetworks: { default: { ipam: { config: [{ subnet: 10.1.0.0/24, gateway: 10.1.0.1 }] } } }",
     /gateway: key ignored/,

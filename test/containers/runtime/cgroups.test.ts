@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { test } from "node:test";
+import { checkEnforceable } from "../../../src/containers/container-request.ts";
 import { denyConsole } from "../../../src/containers/runtime/cgroups.ts";
 import { missingControllers, supportedLimits } from "../../../src/containers/runtime/index.ts";
 import { scratchDir } from "../../services/shipping/sample-image.ts";
@@ -33,10 +34,15 @@ for (const [host, files, missing, dropped] of [
       writeFileSync(join(dir, name), text);
     }
     assert.deepEqual(missingControllers(dir), missing);
-    const { limits, warnings } = supportedLimits(requested, dir);
+    const { limits, missing: lacking } = supportedLimits(requested, dir);
     assert.deepEqual(limits, { ...requested, ...dropped });
-    assert.equal(warnings.length, missing.length);
-    assert.deepEqual(supportedLimits(limits, dir).warnings, []);
+    assert.deepEqual(lacking, missing);
+    checkEnforceable({ Command: limits, Labels: {} }, dir);
+    checkEnforceable({ Command: requested, Labels: { "weft.task": "web.1" } }, dir);
+    if (missing.length > 0)
+      assert.throws(() => checkEnforceable({ Command: requested, Labels: {} }, dir), {
+        code: "FEATURE_MISSING",
+      });
   });
 
 test("denies the console on cgroup v1, and throws if it can't on either version", (t) => {
