@@ -162,7 +162,7 @@ test("keeps a host-local policy after the policy's network is deleted", async ()
 });
 
 test("rejects a cluster-wide policy with the same name as a host-local policy for another network", async () => {
-  const { fixture, apply, during } = await policyFixture();
+  const { fixture, apply, during, run } = await policyFixture();
   const { controller, node, policies } = fixture.host(1);
   const side = await during(controller.createNetwork("bridge", "side"));
   const own = { ...dbPolicy, network: "side" };
@@ -173,7 +173,11 @@ test("rejects a cluster-wide policy with the same name as a host-local policy fo
   await during(node.networks.create({ ...front, name: "side" }));
   assert.match(
     controller.policies.gaps()[0]?.text ?? "",
-    /^network side is unprotected because policy db belongs to a previous network/,
+    /^policy db belongs to a previous network named side/,
+  );
+  await assert.rejects(
+    run(1, "box", "side"),
+    /cannot enforce the policies on network side: policy db belongs/,
   );
   await during(controller.createNetwork("bridge", "home"));
   await apply([{ ...own, name: "home", network: "home" }]);

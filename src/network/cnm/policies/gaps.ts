@@ -29,8 +29,8 @@ import { isLive } from "../records/tables.ts";
 
 const messages = {
   "previous-network": (a: { network: string; policy: string }) => [
-    `network ${a.network} is unprotected because policy ${a.policy} belongs to a previous network with the same name but a different scope`,
-    "reapply or remove its policies",
+    `policy ${a.policy} belongs to a previous network named ${a.network}, which had a different scope`,
+    "apply them again",
   ],
   spoofable: (a: { link: string }) => [
     `other machines on ${a.link} can spoof container addresses`,
@@ -131,7 +131,11 @@ export function driverBlockerOf(context: CnmContext, driver: string): Finding | 
 
 /** Throws FEATURE_MISSING if a network has policies that this host cannot enforce. */
 export function assertEnforceable(context: CnmContext, network: NetworkRecord): void {
-  const blocker = enforced(recordedPolicies(context)(network)).length > 0 && blockerOf(context, network);
+  const policies = recordedPolicies(context)(network);
+  const blocker =
+    policies.length === 0
+      ? previousPolicyOf(context, network)
+      : enforced(policies).length > 0 && blockerOf(context, network);
   if (blocker)
     throw new WeftError(
       "FEATURE_MISSING",
@@ -144,9 +148,9 @@ export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly 
   return [...context.tables.networks.all()].flatMap((network): readonly PolicyGap[] => {
     const policies = policiesOf(network);
     if (!isLive(network)) return [];
-    if (policies.length === 0) return previousPolicies(context, network);
-    const blocker = blockerOf(context, network);
+    const blocker = policies.length === 0 ? previousPolicyOf(context, network) : blockerOf(context, network);
     if (blocker !== undefined) return [{ network: network.name, level: "problem", ...blocker }];
+    if (policies.length === 0) return [];
     const findings = localMembers(context, network.id).flatMap((member) =>
       memberGaps(context, network, member, policiesOf),
     );
@@ -158,15 +162,11 @@ export function listGaps(context: CnmContext, policiesOf: PoliciesOf): readonly 
   });
 }
 
-/** Warns if a network was recreated with a different scope, so its old policies no longer apply. */
-function previousPolicies(context: CnmContext, network: NetworkRecord): readonly PolicyGap[] {
-  const [previous] = recordedPolicies(context)({
-    ...network,
-    scope: network.scope === "local" ? "global" : "local",
-  });
-  if (previous === undefined) return [];
-  const found = gap("previous-network", { network: network.name, policy: previous.name });
-  return [{ network: network.name, level: "warning", ...found }];
+/** Finds a policy that stopped applying because its network was recreated with a different scope. */
+function previousPolicyOf(context: CnmContext, network: NetworkRecord): Finding | undefined {
+  const scope = network.scope === "local" ? "global" : "local";
+  const [previous] = enforced(recordedPolicies(context)({ ...network, scope }));
+  return previous && gap("previous-network", { network: network.name, policy: previous.name });
 }
 
 function bridgeGaps(context: CnmContext, network: NetworkRecord): readonly Finding[] {
