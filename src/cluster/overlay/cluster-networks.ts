@@ -5,7 +5,7 @@ import { mtuProblemIn } from "../ipam/subnets.ts";
 import type { Manager } from "../manager/manager.ts";
 import type { Session } from "../node/session.ts";
 import { type NodeRecords, notInCluster } from "../records/node-records.ts";
-import type { ClusterNetwork } from "../records/records.ts";
+import { type ClusterNetwork, networkTable } from "../records/records.ts";
 import { completeRequest } from "./complete-request.ts";
 import type { NodeOverlay } from "./node-overlay.ts";
 
@@ -59,6 +59,9 @@ export class ClusterNetworks {
       controller ? await completeRequest(controller, request) : request,
     );
     const { id, name } = network;
+    // The new network may reuse the subnet of one whose removal hasn't reached this node's records yet.
+    for (const removed of records.networks.filter((one) => !networkTable.get(manager.store, one.id)))
+      await records.applyNetwork(removed.id, undefined);
     await records.applyNetwork(id, network);
     await session.update();
     await session.networks.settled(id);

@@ -179,3 +179,19 @@ test("a global-scope driver creates a cluster-wide network without --scope", asy
     Config: [{ Subnet: "10.77.1.0/24", Gateway: "10.77.1.100" }],
   });
 });
+
+test("creates a network in the subnet of one whose removal this node hasn't applied yet", async () => {
+  const fixture = await ServiceFixture.create(1);
+  const { create } = networksOn(fixture, 1);
+  const request = { Driver: "overlay", IPAM: { Config: [{ Subnet: "10.99.0.0/24" }] } };
+  const { Id } = await create({ ...request, Name: "old" });
+  const { node, controller } = fixture.host(1);
+  const stale = node.networks.record(Id);
+  await fixture.cluster.during(node.networks.remove(Id));
+  await node.records.applyNetwork(Id, stale);
+  await create({ ...request, Name: "new" });
+  assert.deepEqual(
+    controller.networks().flatMap(({ name }) => (["old", "new"].includes(name) ? name : [])),
+    ["new"],
+  );
+});
