@@ -56,7 +56,7 @@ export function clusterCommand(command: Command, context: CliContext): void {
 function caCommand(command: Command, context: CliContext): void {
   const rotate = async () => {
     await context.client.rotateClusterCa();
-    await context.printWarnings([
+    await context.printNotes([
       "CA rotation continues in the background. Run weft doctor on a manager to check progress. After a compromise, follow the steps in SECURITY.md before changing secrets",
     ]);
   };
