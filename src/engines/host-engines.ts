@@ -25,6 +25,7 @@ import { describePodmanContainer, findPodmanVersion, podmanSocket } from "./podm
 import {
   backendOf,
   hasPodmanFiles,
+  networksHiddenBy,
   type PodmanBackend,
   podmanDirs,
   removePodmanFiles,
@@ -138,7 +139,7 @@ export class HostEngines implements EngineOperations {
       if (takesOver && !Force) await this.#assertNoVolumes(`add ${Name}`);
       const { Changes, Warnings } = await (Name === "docker"
         ? this.#addDocker(Socket ?? dockerSocket)
-        : this.#addPodman(Socket ?? podmanSocket));
+        : this.#addPodman(Socket ?? podmanSocket, Force === true));
       const { Version = "", Problems = [] } = (await this.engines()).find((one) => one.Name === Name) ?? {};
       const untested = isTooOld(Name, Version) ? [`weft has not been tested with ${Name} ${Version}`] : [];
       return { Changes, Warnings: [...Warnings, ...untested, ...Problems] };
@@ -184,21 +185,25 @@ export class HostEngines implements EngineOperations {
     return { Changes, Warnings: [] };
   }
 
-  async #addPodman(socket: string): Promise<EngineChanges> {
+  async #addPodman(socket: string, force: boolean): Promise<EngineChanges> {
     const backend = backendOf(await findPodmanVersion(socket, this.#root));
+    const hidden = force ? [] : networksHiddenBy(backend, this.#root);
+    if (hidden.length > 0)
+      throw new WeftError(
+        "ENGINE",
+        `cannot add podman: Podman 4 has to switch to CNI, which would cut off the containers on its networks ${hidden.join(", ")}. Upgrade to Podman 5, or pass --force and then recreate these networks`,
+      );
     const record = { name: "podman", socket, backend } as const;
     const isNew = this.#record("podman")?.backend !== backend;
     await this.#start(record);
-    const { Changes, Warnings } = writePodmanFiles(backend, this.#root);
+    const Changes = writePodmanFiles(backend, this.#root);
     await this.#put(record);
     const dir = this.#dirsWith(backend)[backend];
     if (isNew) Changes.push(`enabled syncing of network config files to ${dir}`);
     if (Changes.length === 0) Changes.push("Podman is already set up");
-    if (!existsSync(socket))
-      Warnings.push(
-        "weft needs the Podman API to read container labels. Run systemctl enable --now podman.socket",
-      );
-    return { Changes, Warnings };
+    const warning =
+      "weft needs the Podman API to read container labels. Run systemctl enable --now podman.socket";
+    return { Changes, Warnings: existsSync(socket) ? [] : [warning] };
   }
 
   /** Throws ENGINE_NOT_FOUND, VOLUME_CONFLICT, or ENGINE if the engine's containers are still using weft networks. */

@@ -42,9 +42,9 @@ export function podmanDirs(backend: PodmanBackend, root: string): EngineDirs {
   return { [backend]: join(root, paths[backend].networks) };
 }
 
-/** Writes Podman's config and symlinks weft's plugin. Idempotent. Throws filesystem errors. */
-export function writePodmanFiles(backend: PodmanBackend, root: string): EngineChanges {
-  const changes: EngineChanges = { Changes: [], Warnings: [] };
+/** Writes Podman's config and symlinks weft's plugin, and returns what changed. Throws filesystem errors. */
+export function writePodmanFiles(backend: PodmanBackend, root: string): string[] {
+  const changes: string[] = [];
   const { plugin, script } = paths[backend];
   const link = join(root, "usr/local", plugin);
   // weft's Debian package installs the plugin under /usr.
@@ -52,20 +52,20 @@ export function writePodmanFiles(backend: PodmanBackend, root: string): EngineCh
     mkdirSync(dirname(link), { recursive: true });
     rmSync(link, { force: true }); // it may be a dangling symlink
     symlinkSync(scriptPath(script), link);
-    changes.Changes.push(`linked ${link} to ${scriptPath(script)}`);
+    changes.push(`linked ${link} to ${scriptPath(script)}`);
   }
   const file = join(root, settingsFile);
   if (existsSync(file) && readFileSync(file, "utf8") === settings(backend)) return changes;
   mkdirSync(dirname(file), { recursive: true });
   writeFileSync(file, settings(backend));
   const also = backend === "cni" ? " and switch Podman to CNI" : "";
-  changes.Changes.push(`wrote ${file} to let weft reserve published ports${also}`);
-  const hidden = backend === "cni" ? netavarkNetworks(root) : [];
-  if (hidden.length > 0)
-    changes.Warnings.push(
-      `existing Podman networks (${hidden.join(", ")}) are unavailable with the CNI backend. Recreate them, or revert with weft engine rm podman`,
-    );
+  changes.push(`wrote ${file} to let weft reserve published ports${also}`);
   return changes;
+}
+
+/** Returns the user's networks that Podman would stop seeing after {@link writePodmanFiles}. */
+export function networksHiddenBy(backend: PodmanBackend, root: string): readonly string[] {
+  return backend === "cni" && !existsSync(join(root, settingsFile)) ? netavarkNetworks(root) : [];
 }
 
 /** Undoes {@link writePodmanFiles}, but leaves Podman on CNI if switching back would hide the user's networks. */

@@ -60,14 +60,20 @@ for (const [version, plugin, file, usesCni] of [
   );
 
 engineTest(
-  "Podman 4 setup reuses a packaged plugin and warns that existing networks become unavailable",
+  "Podman 4 setup reuses a packaged plugin and needs consent to hide existing networks",
   async (fixture) => {
     fixture.engine.version = "4.9.3";
     put(fixture, "usr/lib/cni/weft-cni", "");
     put(fixture, "etc/containers/networks/old.json", "{}");
-    const { Changes, Warnings } = await add(fixture);
+    await assert.rejects(add(fixture), /cut off the containers on its networks old\./);
+    assert.deepEqual([existsSync(join(fixture.root, settings)), networkFiles(fixture)], [false, []]);
+    const { Changes } = await fixture.engines.addEngine({
+      Name: "podman",
+      Socket: fixture.socket,
+      Force: true,
+    });
     assert.doesNotMatch(Changes.join(), /linked/);
-    assert.match(Warnings.join(), /existing Podman networks \(old\) are unavailable/);
+    assert.deepEqual((await add(fixture)).Changes, ["Podman is already set up"]);
   },
 );
 

@@ -13,10 +13,9 @@ export const EngineAdd = z
       description:
         "The path of the engine's Unix socket. Default: /var/run/docker.sock, or /run/podman/podman.sock.",
     }),
-    Force: z
-      .boolean()
-      .optional()
-      .meta({ description: "Add the engine even if services would lose their volumes." }),
+    Force: z.boolean().optional().meta({
+      description: "Add the engine even if services would lose their volumes, or Podman its networks.",
+    }),
   })
   .meta({ id: "EngineAdd" });
 export type EngineAdd = z.infer<typeof EngineAdd>;

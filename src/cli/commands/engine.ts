@@ -23,7 +23,7 @@ export function engineCommand(command: Command, context: CliContext): void {
       "--socket <path>",
       "The engine's socket (default: /var/run/docker.sock, or /run/podman/podman.sock)",
     )
-    .option("-f, --force", "Add the engine even if services would lose their volumes")
+    .option("-f, --force", "Add the engine even if services would lose their volumes, or Podman its networks")
     .addHelpText("after", addHelp)
     .action(
       async (Name: EngineName, { socket, force }: { readonly socket?: string; readonly force?: true }) =>
