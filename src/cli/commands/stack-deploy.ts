@@ -24,6 +24,7 @@ import { addRegistryOptions, registryAccess } from "../options/registry-options.
 import { abandonDataOption, takeRoutesOption } from "../options/service-options.ts";
 import type { ShipOptions } from "../ship/ship-images.ts";
 import { failWithLocations } from "../text/locations.ts";
+import { checkExternalVolumes } from "./external-volumes.ts";
 
 interface DeployOptions extends ProjectOptions, ShipOptions, WaitOptions, ChangeOptions {
   readonly prune?: boolean;
@@ -60,6 +61,7 @@ export function deployCommand(command: Command, context: CliContext): void {
       const warnAndRethrow = (error: unknown) => warnAboutFile().then(() => Promise.reject(error));
       if (options.dryRun) await warnAboutFile();
       spec.Services = await withDiscoverySocket(context, spec.Services, options.discoverySocket === true);
+      await checkExternalVolumes(context, spec.Services);
       let Registries: StackSpecInput["Registries"];
       const requestFor = async (Services: ServiceSpecInput[]) => {
         const images = Services.map(({ Container }) => Container?.Command?.Image);
