@@ -6,7 +6,6 @@ services:
       POSTGRES_PASSWORD_FILE: /run/secrets/db_password
     secrets: [db_password]
     volumes: ["data:/var/lib/postgresql/data"]
-    stop_grace_period: 1m
     healthcheck:
       test: [CMD, pg_isready, --host, localhost]
       start_period: 2m
