@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { lockHolder } from "../../src/linux/kernel/index.ts";
 import type { TestLab } from "../cli/lab/test-lab.ts";
+import { limitMemory, pool } from "../e2e/cluster/memory-pressure.ts";
 import type { TestNode } from "../e2e/cluster/test-cluster.ts";
+import { until } from "../e2e/until.ts";
 import type { Storage } from "./storage.ts";
 
 export interface Fault {
@@ -21,6 +23,21 @@ export interface Fault {
 /** Returns false if the node doesn't run the program. */
 async function kill(lab: TestLab, { name }: TestNode, program: string): Promise<boolean> {
   return (await lab.run("exec", name, "busybox", "killall", "-KILL", program)).status === 0;
+}
+
+/** Leaves the node 1 GB, which a container keeps using up. The kernel may kill any container's process. */
+async function exhaustMemory(lab: TestLab, node: TestNode): Promise<() => Promise<void>> {
+  const daemon = daemonPid(lab, node);
+  const kills = () => node.metric("memory_oom_kills_total");
+  const before = await kills();
+  const lift = limitMemory(lab.nodes.find(({ name }) => name === node.name) ?? assert.fail(), 1e9);
+  await node.ok("run", "-d", "--name", "pool", "--restart", "always", "--rootfs", "/", "sh", "-c", pool);
+  return async () => {
+    await until("the node runs out of memory", async () => (await kills()) > before);
+    await node.ok("rm", "-f", "pool");
+    lift();
+    assert.equal(daemonPid(lab, node), daemon);
+  };
 }
 
 export const faults: readonly Fault[] = [
@@ -68,6 +85,32 @@ export const faults: readonly Fault[] = [
       },
     }),
   ),
+  {
+    name: "full disk",
+    restartsDaemon: false,
+    inject: async (_lab, node, _others, storage) => storage.fill(node),
+  },
+  {
+    name: "full disk under the database",
+    restartsDaemon: false,
+    async inject(_lab, node, _others, storage) {
+      await storage.move(node);
+      return storage.fill(node);
+    },
+  },
+  {
+    name: "memory pressure",
+    restartsDaemon: false,
+    inject: (lab, node) => exhaustMemory(lab, node),
+  },
+  {
+    name: "memory pressure under the database",
+    restartsDaemon: false,
+    async inject(lab, node, _others, storage) {
+      await storage.move(node);
+      return exhaustMemory(lab, node);
+    },
+  },
   {
     name: "frozen daemon",
     restartsDaemon: false,

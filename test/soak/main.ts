@@ -92,6 +92,10 @@ const storage = new Storage(lab, first, below);
 try {
   for (const node of nodes) await storage.addDisk(node);
   await untilConverged();
+  assert.ok(
+    (await first.client.nodes()).every(({ Wireguard }) => Wireguard),
+    "the cluster is not encrypted",
+  );
   await withExample("database", fixture, soak);
 } finally {
   await database.stop();

@@ -1,6 +1,8 @@
 import assert from "node:assert/strict";
-import { readdirSync, writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { readdirSync, rmSync, statfsSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { groupBy, messageOf, readOrEmpty, renameDurably, systemCodeOf } from "../../src/core/index.ts";
 import { sys } from "../../src/linux/kernel/index.ts";
@@ -57,6 +59,19 @@ export class Storage {
   async powerOn(node: TestNode): Promise<void> {
     this.#diskOf(node).powerOn();
     await this.#lab.ok("reboot", node.name);
+  }
+
+  /** Takes all of a node's free space, and any that it frees later. Returns a function that gives it back. */
+  fill(node: TestNode): () => Promise<void> {
+    const file = join(this.#diskOf(node).dir, "filler");
+    const script = 'while :; do fallocate -l 1T "$0"; head -c 1M /dev/zero >> "$0.rest"; sleep 0.2; done';
+    const filler = spawn("sh", ["-c", script, file], { stdio: "ignore", detached: true });
+    return async () => {
+      await until("the disk is full", () => statfsSync(dirname(file)).bavail === 0);
+      process.kill(-(filler.pid ?? assert.fail()), "SIGKILL");
+      await once(filler, "exit");
+      for (const one of [file, `${file}.rest`]) rmSync(one, { force: true });
+    };
   }
 
   /** Moves the database to a node, unless it is already there. */

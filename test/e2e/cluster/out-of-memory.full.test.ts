@@ -1,14 +1,13 @@
 // A node with 700 MB runs a task without a memory limit. The kernel must kill the task, and nothing of weft's.
 import assert from "node:assert/strict";
-import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { TestLab } from "../../cli/lab/test-lab.ts";
 import { makeBusyboxRoot } from "../../containers/runtime/busybox-root.ts";
 import { needsKernel } from "../../support/needs-kernel.ts";
-import { findCgroups } from "../../support/peers/cgroups.ts";
 import { until } from "../until.ts";
 import { addDocker, addPodman, shell, startPodmanApi } from "./engines.ts";
+import { limitMemory, pool } from "./memory-pressure.ts";
 import { TestNode } from "./test-cluster.ts";
 
 needsKernel("vxlan", "nftables bridge");
@@ -25,28 +24,6 @@ const engines = {
     return ["--no-resolve-image", "box"];
   },
 };
-
-/** Adds workers of 30 MB, each far smaller than the daemon, until one is killed. Then exits as that worker did. */
-const pool = `while [ ! -e /dev/shm/killed ]; do
-  { dd if=/dev/zero bs=30M count=1 2>/dev/null || : > /dev/shm/killed; } | sleep 1d &
-  sleep 0.1
-done; exit 137`;
-
-/** Limits the lab node's own cgroup, v1 or v2. */
-function limitMemory({ id }, bytes) {
-  const limits = {
-    "memory.limit_in_bytes": bytes,
-    "memory.memsw.limit_in_bytes": bytes,
-    "memory.max": bytes,
-    "memory.swap.max": 0,
-  };
-  const files = findCgroups(`weft-${id}`).flatMap((dir) =>
-    Object.entries(limits).map(([name, value]) => [join(dir, name), value]),
-  );
-  const present = files.filter(([path]) => existsSync(path));
-  assert.notEqual(present.length, 0, "the host has a memory controller");
-  for (const [path, value] of present) writeFileSync(path, String(value));
-}
 
 for (const [engine, add] of Object.entries(engines))
   test(`the daemon and DNS survive a task on ${engine} that runs out of memory ten times`, {
