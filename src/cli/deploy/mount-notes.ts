@@ -17,8 +17,9 @@ function describeVolume({ Path, Volume, IsEmpty, HidesFiles }: MountSubstitute):
   return `./${Path} is the ${IsEmpty ? "new, empty" : "existing"} volume ${Volume}${unused}`;
 }
 
-/** Returns a hint for a failed service if the Compose file lets it write to files that were uploaded. */
-export function readOnlyHint({ Mounts = [] }: StackChange): string | undefined {
+/** Returns a hint for a failed service with uploaded files, if the application's `log` reports EROFS. */
+export function readOnlyHint({ Mounts = [] }: StackChange, log: string): string | undefined {
+  if (!/\bEROFS\b|read-only file ?system/i.test(log)) return undefined;
   const uploads = Mounts.filter(({ Volume }) => Volume === undefined).map(
     ({ Path, Target }) => `${Target} (./${Path})`,
   );

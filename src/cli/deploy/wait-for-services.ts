@@ -99,7 +99,8 @@ export function warningsOf(
   ];
 }
 
-export async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<void> {
+/** Prints the end of a task's log to stderr, and returns it. */
+export async function printLastLogLines({ client, environment }: CliContext, task: string): Promise<string> {
   const lines: string[] = [];
   try {
     for await (const { Text } of client.serviceLogs(task, { tail: logLines }))
@@ -109,6 +110,7 @@ export async function printLastLogLines({ client, environment }: CliContext, tas
   }
   if (lines.length > 0)
     await write(environment.stderr, `Last log lines of ${printable(task)}:\n${lines.join("")}`);
+  return lines.join("");
 }
 
 /**

@@ -49,9 +49,9 @@ export async function submitAndWatch(
     return context.print(`${titleOf(deploy)} continues in the background. ${advice}\n`);
   if (deploy.State !== "superseded") await printServiceWarnings(context, deploy, plan);
   if (deploy.State === "succeeded") return context.print(`${titleOf(deploy)} succeeded\n`);
-  if (deploy.FailedTask !== undefined) await printLastLogLines(context, deploy.FailedTask);
+  const log = deploy.FailedTask === undefined ? "" : await printLastLogLines(context, deploy.FailedTask);
   const change = plan.find(({ Kind, Name }) => Kind === "service" && Name === failed);
-  const hint = deploy.FailedTask && change && readOnlyHint(change);
+  const hint = change && readOnlyHint(change, log);
   throw new ExitError(
     1,
     [endingText(deploy), hint, await undoAdvice(context, deploy)].filter(Boolean).join(". "),

@@ -86,11 +86,7 @@ test("a failure says what was left undone, shows the task's log, and suggests a 
     { State: "failed", Message: "exited", FailedTask: "web.1", ...halfway },
     { Services: [sampleWebService] },
   );
-  const Mounts = [
-    { Service: "web", Path: "conf", Target: "/etc/app", IsNew: false, IsEmpty: false, HidesFiles: false },
-  ];
   const { status, stderr } = await run("deploy -q -c - app", [failure], {
-    deployStack: async () => plan.map((change) => ({ ...change, Mounts })),
     rollbackStack: async () => plan,
   });
   assert.equal(status, 1);
@@ -98,15 +94,36 @@ test("a failure says what was left undone, shows the task's log, and suggests a 
     stderr,
     /^Last log lines of web.1:\n {2}hello\nweft: deploy 7 failed before it changed web: exited\. /m,
   );
-  assert.match(
-    stderr,
-    /read-only: \/etc\/app \(\.\/conf\).*To undo the deploy, run weft stack rollback app\n$/,
-  );
+  assert.match(stderr, /To undo the deploy, run weft stack rollback app\n$/);
   for (const rollbackStack of [
     async () => [],
     () => Promise.reject(new WeftError("INVALID_REQUEST", "first")),
   ])
     assert.match((await run("deploy -q -c - app", [failure], { rollbackStack })).stderr, /: exited\n$/);
+});
+
+test("blames read-only uploads only if the task's log shows a failed write", async () => {
+  const failure = progress(
+    { State: "failed", Message: "exited", FailedTask: "web.1" },
+    { Services: [sampleWebService] },
+  );
+  const Mounts = [
+    { Service: "web", Path: "conf", Target: "/etc/app", IsNew: false, IsEmpty: false, HidesFiles: false },
+  ];
+  for (const [Text, isBlamed] of [
+    ["touch: /etc/app/x: Read-only file system", true],
+    ["Error: EROFS, open '/etc/app/x'", true],
+    ['syntax error at or near "TABEL"', false],
+    ["cannot execute INSERT in a read-only transaction", false],
+  ] as const) {
+    const { stderr } = await run("deploy -q -c - app", [failure], {
+      deployStack: async () => plan.map((change) => ({ ...change, Mounts })),
+      async *serviceLogs() {
+        yield { Task: "web.1", Node: "east", Stream: "stderr", Time: sampleDeploy.Started, Text };
+      },
+    });
+    assert.equal(stderr.includes("Its uploaded files are read-only: /etc/app (./conf)"), isBlamed, stderr);
+  }
 });
 
 test("both commands say that one deploy has taken over, and the older one doesn't advise undoing the newer", async () => {
