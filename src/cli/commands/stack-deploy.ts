@@ -90,13 +90,17 @@ export function deployCommand(command: Command, context: CliContext): void {
         send(context.client, { ...(await requestFor(services)), DryRun: true });
       const Git = commitOf(file.dir, context.environment); // before a build writes any file
       const { shipImages } = await import("../ship/ship-images.ts");
-      const ordered = await withReplicaCounts(context, name, dependenciesFirst(spec.Services, dependencies));
+      const ordered = dependenciesFirst(spec.Services, dependencies);
+      const counts = await withReplicaCounts(context, name, ordered, options.dryRun ? "would" : "will");
       const source = { Author: authorOf(context.environment), Git: await Git };
       const request = await requestFor(
-        await shipImages(context, ordered, builds, { ...options, beforeUpload }).catch(warnAndRethrow),
+        await shipImages(context, counts.services, builds, { ...options, beforeUpload }).catch(
+          warnAndRethrow,
+        ),
       );
       const submit = async (client: WeftClient) => {
         const plan = await send(client, { ...request, ...source, DryRun: options.dryRun });
+        await context.print(counts.text);
         await printPlan(context, plan, options, locations);
         return plan;
       };

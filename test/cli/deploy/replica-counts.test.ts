@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ServiceSpec } from "../../../src/api/index.ts";
+import { WeftError } from "../../../src/core/index.ts";
 import { sampleWebService } from "../../api/fake-service.ts";
 import { weft } from "../cli-fixture.ts";
 
@@ -46,6 +47,18 @@ for (const [steps, count, output] of cases)
       if (typeof step === "string") await deploy(step, "-d");
       deployed = typeof step === "string" ? requested : deployed && { ...deployed, Replicas: step };
     }
-    for (const flag of ["--dry-run", "-d"])
-      assert.deepEqual(await deploy(String(steps.at(-1)), flag), [count, output]);
+    const last = String(steps.at(-1));
+    assert.deepEqual(await deploy(last, "--dry-run"), [count, output.replace("will", "would")]);
+    assert.deepEqual(await deploy(last, "-d"), [count, output]);
   });
+
+test("announces no scaling if the deploy is rejected", async () => {
+  const { status, stdout } = await weft(["stack", "deploy", "-c", "-", "s"], {
+    input: "services: { web: { image: example.org/web, scale: 7 } }",
+    service: {
+      services: async () => [{ ...sampleWebService, Spec: { ...sampleWebService.Spec, Name: "s_web" } }],
+      deployStack: () => Promise.reject(new WeftError("INVALID_REQUEST", "no")),
+    },
+  });
+  assert.deepEqual([status, stdout], [1, ""]);
+});
