@@ -68,6 +68,9 @@ const clusterSettings: Hints = {
 };
 
 const taskList: Hints = { "--no-resolve": "weft always prints names" };
+const projectName: Hints = {
+  "-p --project-name": "pass the name as an argument, as in weft stack deploy NAME",
+};
 const inspect: Hints = { "--pretty": "output is JSON. Use --format to select fields" };
 const stop: Hints = { "--signal -s": "use weft kill --signal, or weft run --stop-signal" };
 
@@ -126,6 +129,12 @@ const hintsByCommand: Readonly<Record<string, Hints>> = {
     "--no-resolve --no-task-ids --no-trunc --details":
       "lines are prefixed with the task and node name. Use --raw to omit the prefix",
   },
+  "weft stack": {
+    "-f --file -c --compose-file --env-file --profile":
+      "put it after deploy or config, as in weft stack deploy -f FILE. Other commands take the stack's name",
+    ...projectName,
+  },
+  "weft stack deploy": projectName,
   "weft stack config": { "--skip-interpolation": unsupportedOption },
   "weft image": { "build history push save": noBuilds },
   "weft image pull": {

@@ -109,3 +109,9 @@ for (const flag of ["--gpus=all", "--device=nvidia.com/gpu=all"])
   test(`weft run ${flag} says that GPUs are unsupported`, async () => {
     assert.match((await weft(["run", flag, "box"])).stderr, /GPUs are not supported/);
   });
+
+test("says where Compose's file and project options go", async () => {
+  assert.match((await weft(["stack", "-f", "a.yml", "up"])).stderr, /as in weft stack deploy -f FILE/);
+  for (const line of ["stack -p shop up", "stack up -p shop"])
+    assert.match((await weft(line.split(" "))).stderr, /as in weft stack deploy NAME/);
+});
