@@ -7,6 +7,9 @@ export const serviceLabel = "weft.service";
 /** Label holding the task ID of a task's container. */
 export const taskLabel = "weft.task";
 
+/** Label set to `true` on the container of `weft service run`. */
+export const oneOffLabel = "weft.one-off";
+
 /** Label holding the name of a task's shipped image, which Docker and Podman know only by its ID. */
 export const imageLabel = "weft.image";
 

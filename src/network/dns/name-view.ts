@@ -38,6 +38,8 @@ export type NameLink = NetworkLink | AddressLink;
 interface ViewTask {
   readonly service: string;
   readonly stack?: string | undefined;
+  /** A one-off command is a client of its service instead of a replica, as with `docker compose run`. */
+  readonly isOneOff?: boolean;
   readonly endpoints: readonly { readonly network: Id; readonly addresses: readonly IpAddress[] }[];
 }
 
@@ -122,7 +124,7 @@ export function createView(
   const servicesOf = (stack: string) =>
     inFirstNetwork((id, name, family) => table.serviceAddresses(id, name, family, stack));
   const ownLookups = [
-    ...(task === undefined ? [] : [ownServiceOf(table, task, own)]),
+    ...(task === undefined || task.isOneOff ? [] : [ownServiceOf(table, task, own)]),
     ...(task?.stack === undefined ? [] : [membersOf(task.stack), task.stack].map(servicesOf)),
   ];
   const stackLookups = [...ownLookups, ...[...stacks, primaryNames].map(servicesOf)];

@@ -25,6 +25,8 @@ export function putOneOff(
     Labels: { ...referencedLabels(source.spec), ...compact({ [stackLabel]: Labels[stackLabel] }) },
     Container: {
       ...Container,
+      // A hostname is also a DNS name. The task would resolve it to itself, and receive the service's clients.
+      Hostname: "",
       Command: commandOf(source, request),
       Networks: Container.Networks.map(({ Aliases: _, IPv4Address: __, IPv6Address: ___, ...rest }) => rest),
     },

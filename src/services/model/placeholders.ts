@@ -4,6 +4,7 @@ import {
   type Id,
   isDiscoverySocket,
   multipleWritersLabel,
+  oneOffLabel,
   serviceLabel,
   shortId,
   stackLabel,
@@ -167,6 +168,7 @@ function filledContainer(placed: PlacedTask): TaskContainer {
       ...Labels,
       [serviceLabel]: serviceNameOf(task),
       [taskLabel]: task.id,
+      ...(task.spec?.isOneOff && { [oneOffLabel]: "true" }),
       ...(task.spec?.sharing === "anyone" && { [multipleWritersLabel]: "true" }),
       // Dashboards and log collectors identify Swarm containers by these labels.
       ...(Labels[stackLabel] !== undefined && { [dockerStackLabel]: Labels[stackLabel] }),

@@ -320,6 +320,16 @@ test("a task's own address stays first when the other replicas are shuffled", ()
   }
 });
 
+test("a one-off task resolves its service's name to the service instead of itself", () => {
+  const table = new NameTable();
+  const service = { names: ["db"], isService: true };
+  table.publish(front.id, idOf(11), { ...service, addresses: addresses("10.1.0.100") });
+  table.publish(front.id, idOf(12), { ...service, addresses: [], stack: replicasOf("db"), isPrivate: true });
+  const endpoints = [{ network: front.id, addresses: addresses("10.1.0.2") }];
+  const view = createView(table, { networks: [front], task: { service: "db", isOneOff: true, endpoints } });
+  assert.deepEqual(lookup(view, "db", 4), ["10.1.0.100"]);
+});
+
 test("a task resolves a name that its stack owns to the stack's service or to nothing", () => {
   const table = new NameTable();
   const other = { addresses: addresses("10.1.0.1", "fd01::1") };

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { serviceLabel } from "../../../src/core/index.ts";
+import { oneOffLabel, serviceLabel } from "../../../src/core/index.ts";
 import { storageTable } from "../../../src/services/storage/record.ts";
 import { worldOf } from "./service-world.ts";
 import { placementOf, specWith, volume } from "./stateful-world.ts";
@@ -29,6 +29,25 @@ test("a one-off has its service's data and policy label, but no ports or binding
     ],
     [[], 1, 1],
   );
+});
+
+test("only the one-off's container is labeled as one", async () => {
+  const { world } = await startOneOff();
+  const labeled = world.running.filter(({ container }) => container.Labels[oneOffLabel] === "true");
+  assert.deepEqual(
+    labeled.map(({ name }) => name.split(".")[1]),
+    ["run"],
+  );
+});
+
+test("a one-off does not take its service's hostname", async () => {
+  const world = await worldOf(1);
+  await world.services.deploy({
+    ...stack,
+    services: [{ ...db, Container: { ...db.Container, Hostname: "db" } }],
+  });
+  const job = await world.services.createOneOff("db", { Args: ["psql", "-h", "db"], Env: [] });
+  assert.equal(job.spec.Container.Hostname, "");
 });
 
 test("a deploy neither prunes a one-off nor mistakes it for a renamed service", async () => {

@@ -4,6 +4,7 @@ import {
   type Id,
   KeyedBatches,
   macFromIpv4,
+  oneOffLabel,
   parseAddress,
   parseIpv4,
   serviceLabel,
@@ -277,6 +278,16 @@ test("a stack's tasks reach its starting ones while no other task can serve, and
       if (!("silent" in state))
         assert.ok(!fakeKernel.effects.some(({ effect }) => effect === "delete-flows"));
     }
+  }));
+
+test("tells the resolver that a task is a one-off", () =>
+  withPublishedService(async ({ controller, resources }, network) => {
+    const given = { [taskLabel]: "1", [serviceLabel]: "api", [oneOffLabel]: "true" };
+    await controller.createSandbox("run", {
+      labels: { given, ofImage: {} },
+      endpoints: [{ network: { id: network } }],
+    });
+    assert.match(JSON.stringify(resources.all.filter(({ type }) => type === "dns-view")), /"isOneOff":true/);
   }));
 
 test("local balancing uses other nodes only while no local task is ready, and cuts no connections", () =>

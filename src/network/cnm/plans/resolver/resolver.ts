@@ -3,6 +3,7 @@ import {
   type Id,
   type IpAddress,
   type Ipv4,
+  oneOffLabel,
   parseIpv4,
   resolverAddress,
   shortId,
@@ -89,7 +90,11 @@ export function resolverPlan(
     sandbox: id,
     networks: named.map(({ network }) => ({ id: network.id, name: network.name })),
     ...(task && {
-      task: { ...task, endpoints: named.map(({ endpoint, network }) => namesOf(network, endpoint, sandbox)) },
+      task: {
+        ...task,
+        ...(sandbox.labels?.given[oneOffLabel] === "true" && { isOneOff: true }),
+        endpoints: named.map(({ endpoint, network }) => namesOf(network, endpoint, sandbox)),
+      },
     }),
     links: [
       ...named.flatMap(({ endpoint, network }) =>
