@@ -53,6 +53,7 @@ import { volumeCommand } from "./commands/volume.ts";
 import { webhookCommand } from "./commands/webhook.ts";
 import { changesManagers, isClusterWide } from "./framework/command-scope.ts";
 import { CliContext, type CliEnvironment, processEnvironment } from "./framework/context.ts";
+import { addOneNodeNote } from "./framework/one-node-note.ts";
 import { WeftCommand } from "./framework/weft-command.ts";
 import { ExitError, UsageError } from "./messages/failures.ts";
 import { serveConnections } from "./ssh/serve-connections.ts";
@@ -239,6 +240,7 @@ async function perform(
     .hook("postAction", async (_program, command) => {
       if (changesManagers(command)) await context.daemon.refresh();
     });
+  addOneNodeNote(program, context);
   try {
     await program.parseAsync([...argv], { from: "user" });
   } catch (error) {

@@ -40,7 +40,9 @@ for (const [line, ...expected] of [
   test(`weft ${line} sends the expected requests`, async () => {
     const { calls } = await run(line, { input: "hello" });
     assert.deepEqual(
-      calls.map((call) => call.filter((part) => !(part instanceof AbortSignal))),
+      calls
+        .filter(([name]) => name !== "info")
+        .map((call) => call.filter((part) => !(part instanceof AbortSignal))),
       expected,
     );
   });

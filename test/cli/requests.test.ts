@@ -392,7 +392,11 @@ for (const [line, ...expected] of table) {
       env: { HOME: "/me" },
       service: { plan },
     });
-    assert.deepEqual(withoutUndefined(calls), withoutUndefined(expected));
+    // One-node lists also ask for the cluster's size, concurrently.
+    const own = /^(ps|events|flows|(sandbox|volume|image|engine) ls|node ps)\b/.test(line)
+      ? calls.filter(([name]) => name !== "info")
+      : calls;
+    assert.deepEqual(withoutUndefined(own), withoutUndefined(expected));
     assert.equal(stderr.replace(/^(weft: warning: slow|Joining the cluster at east:2377 …)\n/, ""), "");
     assert.equal(status, 0);
   });

@@ -23,12 +23,12 @@ test("computes a container's CPU and network rates from two consecutive samples"
 });
 
 test("says so when it covers only one node of a cluster", async () => {
-  const info = { ...fakeService().service.host.info(), NodeId: "1".repeat(64) };
+  const info = { ...fakeService().service.host.info(), NodeId: "1".repeat(64), Nodes: 2 };
   const stderrOf = async (...args: readonly string[]) =>
     (await weft(["stats", ...args], { service: { info: () => info } })).stderr;
   const [local, missing, all] = await Promise.all([stderrOf(), stderrOf("db"), stderrOf("--all-nodes")]);
-  assert.match(local, /showing this node only.* weft stats --all-nodes/);
-  assert.match(missing, /named db on this host.* weft stats --all-nodes/);
+  assert.match(local, /showing only node east.* weft stats --all-nodes/);
+  assert.match(missing, /weft stats --all-nodes.*named db on this host/s);
   assert.equal(all, "");
 });
 

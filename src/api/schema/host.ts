@@ -31,6 +31,7 @@ export const Info = z
     StoreRevision: z.number().int(),
     NodeId: z.string().optional().meta({ description: "Node ID, if the host is part of a cluster." }),
     NodeRole: NodeRole.optional(),
+    Nodes: z.number().int().optional().meta({ description: "The number of nodes in the host's cluster." }),
   })
   .meta({ id: "Info" });
 export type Info = z.infer<typeof Info>;

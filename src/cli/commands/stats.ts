@@ -56,7 +56,6 @@ const listing: Listing<Usage> = {
   shown: ["Name", "CPUPerc", "CPULimit", "MemUsage", "NetRate", "NetIO", "PIDs"],
 };
 
-const allNodesHint = "To see the whole cluster, run weft stats --all-nodes on a manager";
 const sampleIntervalMs = 1000;
 /** Moves the cursor home and clears the screen (ECMA-48 §8.3.21 and §8.3.39). */
 const clearScreen = "\u001b[H\u001b[2J";
@@ -81,14 +80,15 @@ export function statsCommand(command: Command, context: CliContext): void {
       const sample = async (): Promise<readonly NodeList<ContainerStats>[]> =>
         options.allNodes ? client.clusterStats() : [{ Node: "", Items: [...(await client.stats())] }];
       const isLive = options.stream && environment.terminals().stdout;
-      const isPartial = !options.allNodes && (await client.info()).NodeId !== undefined;
       for (let before = await sample(); ;) {
         const missing = names.find((name) => !itemsOf(before).some(({ Name }) => matchesName(Name, name)));
-        if (missing !== undefined)
+        if (missing !== undefined) {
+          await context.printNotes(await context.scopeNotes);
           throw new ExitError(
             1,
-            `no running container or service named ${missing}${options.allNodes ? "" : " on this host"}${isPartial ? `. ${allNodesHint}` : ""}`,
+            `no running container or service named ${missing}${options.allNodes ? "" : " on this host"}`,
           );
+        }
         await systemClock.sleep(sampleIntervalMs);
         const after = await sample();
         const shown = itemsOf(after).filter(
@@ -96,9 +96,9 @@ export function statsCommand(command: Command, context: CliContext): void {
         );
         if (isLive) await write(environment.stdout, clearScreen);
         await context.print(render(withRates(itemsOf(before), shown), 0));
-        if (isPartial) await context.printError(`showing this node only. ${allNodesHint}`);
         if (!isLive) return failIfIncomplete(context, after);
         await context.printWarnings(failuresOf(after));
+        await context.printNotes(await context.scopeNotes); // every frame erases the previous one
         before = after;
       }
     });

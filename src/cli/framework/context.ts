@@ -67,6 +67,8 @@ export const processEnvironment: CliEnvironment = {
 export class CliContext {
   readonly environment: CliEnvironment;
   readonly daemon: SelectedDaemon;
+  /** The note, if any, that the command's output covers only one node. See one-node-note.ts. */
+  scopeNotes: Promise<readonly string[]> = Promise.resolve([]);
   #client: WeftClient | undefined;
 
   constructor(environment: CliEnvironment, daemon = new SelectedDaemon(environment), client?: WeftClient) {

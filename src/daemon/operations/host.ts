@@ -56,7 +56,7 @@ import { type PortBinding, parseExposed } from "../../network/ports/index.ts";
 
 export interface HostInit {
   readonly controller: Controller;
-  readonly cluster: Pick<ClusterNode, "member">;
+  readonly cluster: Pick<ClusterNode, "member" | "records">;
   /** Returns this host's name as shown in flow logs and traces. */
   readonly name: () => string;
   readonly doctor: () => Promise<readonly Finding[]>;
@@ -110,6 +110,7 @@ export class Host implements HostOperations {
       ...(cluster.member && {
         NodeId: cluster.member.node,
         NodeRole: cluster.member.management === undefined ? "worker" : "manager",
+        Nodes: cluster.records.nodes.length,
       }),
     };
   }
