@@ -134,9 +134,7 @@ async function joinsHosts({ run, hosts: { b, c } }: Laptop): Promise<void> {
     await run("weft node add root@c --manager"),
     /^c is node \w+ \(c\), a manager at 192\.0\.2\.3\.$/m,
   );
-  assert.match(lastLine(await run("weft node add admin@b --manager", 1)), /run weft node promote b$/);
-  // Promote by ID, because "b" could be a prefix of another node's random ID.
-  await run("weft node promote $(weft node ls -q --filter name=b)");
+  assert.match(await run("weft node add admin@b --manager"), /^b is node \w+ \(b\), a manager at /m);
   const nodes = () => run("weft node ls --format '{{.Hostname}} {{.Role}} {{.Status}}'");
   await until(
     "all nodes are ready",

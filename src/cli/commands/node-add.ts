@@ -36,7 +36,9 @@ export function nodeAddCommand(command: Command, context: CliContext): void {
     )
     .addOption(new Option("--no-wireguard").hideHelp())
     .option("--wireguard-port <port>", "WireGuard UDP port on this host (default: 51820)", count)
-    .addOption(new Option("--manager", "Join as a manager").conflicts("init"))
+    .addOption(
+      new Option("--manager", "Join as a manager, or promote the host if it is a worker").conflicts("init"),
+    )
     .option("--advertise-addr <address>", "Address or interface to advertise to other nodes");
   addPackageOptions(command)
     .option("--reinstall", "Install even if the host has the same or a newer version")

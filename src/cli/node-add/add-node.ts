@@ -65,11 +65,11 @@ export async function addNode(context: CliContext, address: SshAddress, options:
       `${address.host} could not prove that it is manager ${node.Hostname}, so its SSH address was not saved`,
     ]);
   if (role !== "manager" || node.Role === role) return node;
-  // Don't promote automatically: the node ID is self-reported, so it could belong to another node.
-  throw new WeftError(
-    "IN_CLUSTER",
-    `${address.host} reports that it has already joined as worker ${node.Hostname}. If that is correct, run weft node promote ${node.Hostname}`,
+  // The host reports its own ID, but gains nothing by lying: as a new node, it would get a manager's join token.
+  await step(context, shell, `promoting node ${node.Hostname}`, () =>
+    context.client.updateNode(id, { Role: role }),
   );
+  return readyNode(context.client, id);
 }
 
 /** Points later commands at a new cluster, so that the next `weft node add` doesn't join a different one. */

@@ -6,7 +6,7 @@ import net from "node:net";
 import path from "node:path";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
-import type { Finding } from "../../../src/api/index.ts";
+import type { Finding, Node } from "../../../src/api/index.ts";
 import { editContexts, readContexts } from "../../../src/cli/contexts/context-file.ts";
 import { RootShell } from "../../../src/cli/node-add/root-shell.ts";
 import { runCli } from "../../../src/cli/program.ts";
@@ -252,12 +252,28 @@ test("does not reconfigure a host that is already in the cluster", async (t) => 
     ["", 0, /daemon …\n$/],
     ["--init", 0, /daemon …\n$/],
     ["--advertise-addr eth1", 0, /its addresses were not changed\. .* --advertise-addr eth1/],
-    ["--manager", 1, /run weft node promote/],
   ] as const) {
     const { status, stderr, changes, calls } = await add(t, options, fixture);
     assert.deepEqual([status, changes, calls.filter(([name]) => name === "updateNode")], [expected, [], []]);
     assert.match(stderr, message);
   }
+});
+
+test("node add --manager installs etcd on an existing worker and promotes it", async (t) => {
+  const { Id } = sampleNode;
+  let node: Node = { ...sampleNode, Role: "worker" };
+  const { status, stdout, scripts, changes } = await add(t, "--manager", {
+    found: member(Id, "worker"),
+    daemon: daemonOf(Id),
+    manager: {
+      node: async () => node,
+      updateNode: async (id, { Role = node.Role }) => {
+        if (id === Id) node = { ...node, Role };
+      },
+    },
+  });
+  assert.deepEqual([status, changes, scripts.get("install weft")], [0, [], "--provision --manager"]);
+  assert.match(stdout, /, a manager at /);
 });
 
 test("advertises a new manager's SSH address in a WireGuard cluster", async (t) => {
