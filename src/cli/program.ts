@@ -71,11 +71,54 @@ const otherHeading = "Other:";
 
 /** All commands, grouped by their heading in `weft --help`. */
 const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
+  "Applications:": [
+    { name: "stack", summary: "Deploy and manage stacks from Compose files", configure: stackCommand },
+    { name: "service", summary: "Inspect, scale and update services", configure: serviceCommand },
+    { name: "secret", summary: "Manage secrets", configure: secretCommand("secret") },
+    {
+      name: "config",
+      summary: "Manage service configuration files",
+      configure: secretCommand("config"),
+    },
+    {
+      name: "port-forward",
+      summary: "Forward local ports to a service, task or container",
+      configure: portForwardCommand,
+    },
+  ],
+  "Monitoring and troubleshooting:": [
+    { name: "status", summary: "Summarize problems, nodes, networks and services", configure: statusCommand },
+    { name: "trace", summary: "Trace a packet's path to diagnose connectivity", configure: traceCommand },
+    { name: "ui", summary: "Open a live network map in the browser", configure: uiCommand },
+    { name: "flows", summary: "Show traffic flows and policy denials", configure: flowsCommand },
+    { name: "events", summary: "Stream events in real time", configure: eventsCommand },
+    { name: "stats", summary: "Show container network, CPU and memory usage", configure: statsCommand },
+    { name: "webhook", summary: "Get notified of problems", configure: webhookCommand },
+    { name: "doctor", summary: "Check the kernel and the host for problems", configure: doctorCommand },
+    { name: "capture", summary: "Capture a container's network traffic", configure: captureCommand },
+    { name: "metrics", summary: "Print metrics in Prometheus format", configure: metricsCommand },
+  ],
+  "Cluster:": [
+    { name: "node", summary: "Add, upgrade and manage servers", configure: nodeCommand },
+    {
+      name: "cluster",
+      alias: "swarm",
+      summary: "Create, join or leave a cluster",
+      configure: clusterCommand,
+    },
+    { name: "context", summary: "Manage contexts for local and remote daemons", configure: contextCommand },
+  ],
+  "Images and volumes:": [
+    { name: "volume", summary: "Manage volumes", configure: volumeCommand },
+    { name: "image", summary: "Manage images", configure: imageCommand },
+    { name: "login", summary: "Log in to a registry", configure: loginCommand },
+    { name: "logout", summary: "Log out of a registry", configure: logoutCommand },
+    { name: "system", summary: "Show and free disk space on all nodes", configure: systemCommand },
+  ],
   "Networks:": [
     { name: "network", summary: "Manage networks", configure: networkCommand },
     { name: "policy", summary: "Manage network policies", configure: policyCommand },
-    { name: "flows", summary: "Show traffic flows and policy denials", configure: flowsCommand },
-    { name: "ui", summary: "Open a live network map in the browser", configure: uiCommand },
+    { name: "engine", summary: "Manage Docker and Podman integration", configure: engineCommand },
     { name: "graph", summary: "Export the network map for Graphviz or Mermaid", configure: graphCommand },
   ],
   "Containers:": [
@@ -85,11 +128,6 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "ps", summary: "List containers", configure: psCommand },
     { name: "logs", summary: "Show container logs", configure: logsCommand },
     { name: "port", summary: "List a container's published ports", configure: portCommand },
-    {
-      name: "port-forward",
-      summary: "Forward local ports to a service, task or container",
-      configure: portForwardCommand,
-    },
     { name: "top", summary: "List the processes running in a container", configure: topCommand },
     {
       name: "inspect",
@@ -110,32 +148,12 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
     { name: "container", summary: "Manage containers", configure: containerCommand },
     { name: "sandbox", summary: "Manage bare network namespaces", configure: sandboxCommand },
   ],
-  "Images and volumes:": [
-    { name: "image", summary: "Manage images", configure: imageCommand },
-    { name: "login", summary: "Log in to a registry", configure: loginCommand },
-    { name: "logout", summary: "Log out of a registry", configure: logoutCommand },
-    { name: "volume", summary: "Manage volumes", configure: volumeCommand },
-    { name: "system", summary: "Show and free disk space on all nodes", configure: systemCommand },
-  ],
-  "Cluster:": [
-    {
-      name: "cluster",
-      alias: "swarm",
-      summary: "Create, join or leave a cluster",
-      configure: clusterCommand,
-    },
-    { name: "node", summary: "Manage cluster nodes", configure: nodeCommand },
-    { name: "service", summary: "Manage cluster services", configure: serviceCommand },
-    { name: "stack", summary: "Deploy and manage stacks from Compose files", configure: stackCommand },
-    { name: "secret", summary: "Manage secrets", configure: secretCommand("secret") },
-    {
-      name: "config",
-      summary: "Manage service configuration files",
-      configure: secretCommand("config"),
-    },
-    { name: "webhook", summary: "Get notified of problems", configure: webhookCommand },
-  ],
-  "Host:": [
+  "Daemon:": [
+    { name: "up", summary: "Start the daemon in the background", configure: upCommand },
+    { name: "down", summary: "Stop the daemon", configure: downCommand },
+    { name: "daemon", summary: "Run the daemon in the foreground", configure: daemonCommand },
+    { name: "store", summary: "Back up, restore and check the store", configure: storeCommand },
+    { name: "info", summary: "Print information about the daemon", configure: infoCommand },
     {
       name: "plan",
       summary: "Preview the kernel changes a command would make",
@@ -146,22 +164,6 @@ const commands: Readonly<Record<string, readonly CommandEntry[]>> = {
       summary: "Detect and repair drift in kernel network state",
       configure: driftCommand,
     },
-    { name: "status", summary: "Summarize problems, nodes, networks and services", configure: statusCommand },
-    { name: "trace", summary: "Trace a packet's path to diagnose connectivity", configure: traceCommand },
-    { name: "doctor", summary: "Check the kernel and the host for problems", configure: doctorCommand },
-    { name: "capture", summary: "Capture a container's network traffic", configure: captureCommand },
-    { name: "stats", summary: "Show container network, CPU and memory usage", configure: statsCommand },
-    { name: "events", summary: "Stream events in real time", configure: eventsCommand },
-    { name: "metrics", summary: "Print metrics in Prometheus format", configure: metricsCommand },
-  ],
-  "Daemon:": [
-    { name: "up", summary: "Start the daemon in the background", configure: upCommand },
-    { name: "down", summary: "Stop the daemon", configure: downCommand },
-    { name: "daemon", summary: "Run the daemon in the foreground", configure: daemonCommand },
-    { name: "store", summary: "Back up, restore and check the store", configure: storeCommand },
-    { name: "info", summary: "Print information about the daemon", configure: infoCommand },
-    { name: "context", summary: "Manage contexts for local and remote daemons", configure: contextCommand },
-    { name: "engine", summary: "Manage Docker and Podman integration", configure: engineCommand },
   ],
   [otherHeading]: [
     { name: "lab", summary: "Try weft on simulated hosts on this machine", configure: labCommand },
@@ -259,7 +261,7 @@ export function weftProgram(context: CliContext, only?: string, omitOthers = fal
     context.environment.stdout.write(text);
   };
   const program = new WeftCommand("weft")
-    .description("Multi-host container networking for Linux")
+    .description("Deploy Compose stacks and connect containers across Linux servers")
     .usage("[options] COMMAND [ARG…]")
     .option(
       "-H, --host <socket>",
@@ -305,12 +307,14 @@ export function weftProgram(context: CliContext, only?: string, omitOthers = fal
 
 const topExamples = `
 Examples:
-  weft up                                            start the daemon
-  weft network create web                            create a network
-  weft run -d --name hello --network web -p 8080:80 nginx
-  weft run --rm --network web busybox wget -qO- http://hello
-  weft ps                                            list running containers
-  weft rm -f hello && weft network rm web            clean up
+  weft node add root@a.example.org --init   set up the first server over SSH
+  weft node add root@b.example.org          add another server
+  weft stack deploy shop                    deploy ./compose.yaml as shop
+  weft stack ps shop                        see what runs where
+  weft stack logs shop                      read the logs from all servers
+  weft status                               check for problems
+  weft stack deploy shop                    update it after a change
+  weft stack rollback shop                  undo that update
 
 Run \`weft COMMAND --help\` for more information on a command.`;
 

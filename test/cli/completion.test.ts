@@ -12,7 +12,7 @@ const service = {
 /** Each case: the line up to the cursor, the expected candidates, and the shell's fallback completion. */
 const table: readonly (readonly [typed: string, offered: string, shellWords?: string])[] = [
   ["net", "network"],
-  ["st", "start stop stack status stats store"],
+  ["st", "stack status stats start stop store"],
   ["network ", "create ls inspect connect disconnect expose unexpose rm prune help"],
   ["network c", "create connect"],
   ["help net", "network"],
@@ -57,7 +57,7 @@ const table: readonly (readonly [typed: string, offered: string, shellWords?: st
   ["create --network b", "back"],
   [
     "plan ",
-    "network policy flows ui graph run create exec ps logs port port-forward top inspect attach start stop restart kill wait rm container sandbox image login logout volume system cluster node service stack secret config webhook plan drift status trace doctor capture stats events metrics up down daemon store info context engine lab version completion help",
+    "stack service secret config port-forward status trace ui flows events stats webhook doctor capture metrics node cluster context volume image login logout system network policy engine graph run create exec ps logs port top inspect attach start stop restart kill wait rm container sandbox up down daemon store info plan drift lab version completion help",
   ],
   ["plan -", "--format --help"],
   ["plan network rm b", "back"],
