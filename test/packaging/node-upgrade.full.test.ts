@@ -1,11 +1,18 @@
 // Upgrades clusters from the packages of earlier releases, with real ssh, sshd, apt, systemd and etcd.
 
 import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { weftVersion } from "../../src/core/index.ts";
+import { dockerArchiveOf } from "../containers/images/crafted-image.ts";
+import { DatabaseClient } from "../e2e/cluster/database/database-scenario.ts";
 import type { Release } from "../e2e/cluster/previous-version.ts";
+import { LabNetns } from "../e2e/cluster/test-cluster.ts";
+import { httpGet, startLoad } from "../e2e/cluster/test-services.ts";
 import { until } from "../e2e/until.ts";
 import { busyboxImage } from "../support/peers/busybox-image.ts";
+import { nginxImage, postgresImage } from "../support/peers/debian-images.ts";
 import { loadUfw } from "../support/peers/firewalls.ts";
 import { type Laptop, withLaptop } from "./laptop.ts";
 import { previousPackages } from "./make-package.ts";
@@ -157,6 +164,55 @@ test("node upgrade checks every host before it upgrades a manager and two worker
 
     await asksForEachPasswordOnce(laptop);
   }));
+
+for (const [release, joinOptions] of [
+  ["1.0.0-rc.2", "--manager"],
+  ["1.0.0-rc.1", ""],
+] as const)
+  test(`node upgrade from ${release} loses no row and fails no request`, (t) =>
+    withLaptop(async (laptop) => {
+      const { run, dir, hosts } = laptop;
+      await createCluster(laptop, release, joinOptions);
+      for (const [name, image] of [
+        ["postgres", postgresImage()],
+        ["nginx", nginxImage({ body: "site" })],
+      ]) {
+        writeFileSync(join(dir, "image.tar"), dockerArchiveOf(`localhost/${name}`, image));
+        for (const host of Object.keys(hosts)) await run(`ssh root@${host} weft image load < image.tar`);
+      }
+      const on = (host: string) => ({ placement: { constraints: [`node.hostname==${host}`] } });
+      const services = {
+        site: { image: "localhost/nginx", ports: ["8081:80"], deploy: on("b") },
+        db: {
+          image: "localhost/postgres",
+          environment: { POSTGRES_PASSWORD: "secret" },
+          ports: ["5432:5432"],
+          volumes: ["data:/var/lib/postgresql/data"],
+          deploy: on("c"),
+        },
+      };
+      writeFileSync(join(dir, "app.yaml"), JSON.stringify({ services, volumes: { data: {} } }));
+      await run("ssh root@a weft stack deploy --resolve-image never -c - app < app.yaml");
+
+      const outside = new LabNetns(laptop.netns);
+      const database = new DatabaseClient({ outside, nodes: [{ ipv4: "192.0.2.1" }] });
+      await until("the database is up", async () => (await database.sql("select 1").catch(String)) === "1");
+      await database.sql("create table commits (n int)");
+      const urls = [1, 2, 3].map((host) => `http://192.0.2.${host}:8081/`);
+      for (const url of urls)
+        await until(`${url} responds`, async () => (await httpGet(outside, url)) === "site");
+      database.start();
+      const load = startLoad(outside, urls, { perSecond: 20 });
+      try {
+        await finishUpgrade(t, laptop, webServers(laptop));
+        await database.verify("the upgrade");
+      } finally {
+        await Promise.all([database.stop(), load.stop()]);
+      }
+      const { responses, failures } = await load.result();
+      t.diagnostic(`${responses.site} requests and ${database.committed.length} commits`);
+      assert.deepEqual([failures, [...database.errors], Object.keys(responses)], [[], [], ["site"]]);
+    }));
 
 /** Leaves host b with a firewall that closes the published port. */
 async function refusesToClosePorts({ run, netnsOf }: Laptop): Promise<void> {
