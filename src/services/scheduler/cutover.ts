@@ -209,6 +209,6 @@ export function assertNoWriters(
   if (writer !== undefined)
     throw new WeftError(
       "NODE_IN_USE",
-      `task ${writer.name} may still be writing to its storage on node ${hostname}. Drain the node, or power it off and use --force`,
+      `task ${writer.name} may still be writing to its storage on node ${hostname}. Drain the node while its daemon is running, or power it off and use --force`,
     );
 }
