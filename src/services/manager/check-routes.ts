@@ -51,6 +51,7 @@ export function checkRoutes(
   request: RouteRequest,
   problems?: StackProblems,
 ): void {
+  if (request.services.length === 0) return; // removing a stack asks for its routes to go
   const member = (spec: ServiceSpec): Member => ({ spec, stack: spec.Labels[stackLabel] });
   const wanted = request.services.map((spec) => ({ spec, stack: request.name ?? spec.Labels[stackLabel] }));
   const requested = new Set(wanted.map(({ spec }) => spec.Name));

@@ -3,41 +3,55 @@
 import { type Finding, findingText, type ServiceSpec } from "../../api/index.ts";
 import { stackLabel, WeftError } from "../../core/index.ts";
 import { routerPrefixes, traefikLabelsOf } from "../model/traefik-config.ts";
-import { type ProxySetup, routingProblems } from "./proxy-warnings.ts";
+import { missingSocket, type ProxySetup, routingProblems } from "./proxy-warnings.ts";
 
-/**
- * Returns an error for each service with a router that would stop working, or a new one that wouldn't work. A router
- * that is unusable already blocks nothing. Nor does a copy of one that works, as on a worker that extends its server.
- */
-export function lostRoutes(
-  before: ProxySetup,
-  after: ProxySetup,
-): readonly { readonly service: string; readonly error: WeftError }[] {
-  const known = new Set(before.backends.flatMap(routersOf));
-  const [worked, works] = [workingRouters(before), workingRouters(after)];
-  return after.backends.flatMap((spec) => {
-    const broken = routersOf(spec).filter((router) => !works.has(router));
-    const [problem] = broken.length > 0 ? routingProblems(spec, after) : [];
-    if (problem === undefined) return [];
-    const isLost = (router: string) => worked.has(router) || (!known.has(router) && !awaitsExposure(problem));
-    if (!broken.some(isLost)) return [];
-    const message = `${findingText(problem)}. If Traefik shouldn't serve it, set traefik.enable=false`;
-    return { service: spec.Name, error: new WeftError("TRAEFIK_UNROUTABLE", message) };
-  });
+interface LostRoute {
+  readonly service: string;
+  readonly error: WeftError;
 }
 
-function workingRouters(setup: ProxySetup): ReadonlySet<string> {
-  const isRouted = (spec: ServiceSpec) =>
-    setup.proxies.length > 0 && routingProblems(spec, setup).length === 0;
-  return new Set(setup.backends.filter(isRouted).flatMap(routersOf));
+/** Another stack's deploy can supply these, and may have to come second, as when it joins this one's network. */
+const suppliedLater: readonly Finding["Reason"][] = [
+  "service/proxy-no-shared-network",
+  "service/proxy-unknown-middleware",
+  "service/proxy-unknown-service",
+];
+
+/** Returns an error for each service that Traefik would stop serving, or whose new router could never work. */
+export function lostRoutes(before: ProxySetup, after: ProxySetup): readonly LostRoute[] {
+  const known = new Set(before.backends.flatMap(routersOf));
+  const served = servedIn(before);
+  const [worked, works] = [new Set(served.flatMap(routersOf)), new Set(servedIn(after).flatMap(routersOf))];
+  const blinded = after.services
+    .filter(({ Name }) => worked.size > 0 && before.proxies.some(({ spec }) => spec.Name === Name))
+    .flatMap((spec) => missingSocket(spec).map((problem) => lost(spec, findingText(problem))));
+  const dropped = after.backends.flatMap((spec) => {
+    // A worker that extends its server has a copy of the router, which needn't work.
+    const broken = routersOf(spec).filter((router) => !works.has(router));
+    if (broken.length === 0) return [];
+    const wasServed = served.some(({ Name }) => Name === spec.Name) || broken.some((one) => worked.has(one));
+    const isNew = broken.some((router) => !known.has(router));
+    const problem = routingProblems(spec, after).find(
+      ({ Reason }) => wasServed || (isNew && !suppliedLater.includes(Reason)),
+    );
+    if (problem === undefined) return [];
+    return lost(spec, `${findingText(problem)}. If Traefik shouldn't serve it, set traefik.enable=false`);
+  });
+  return [...blinded, ...dropped];
+}
+
+function lost({ Name }: ServiceSpec, message: string): LostRoute {
+  return { service: Name, error: new WeftError("TRAEFIK_UNROUTABLE", message) };
+}
+
+function servedIn(setup: ProxySetup): readonly ServiceSpec[] {
+  if (setup.proxies.length === 0) return [];
+  return setup.backends.filter(
+    (spec) => routersOf(spec).length > 0 && routingProblems(spec, setup).length === 0,
+  );
 }
 
 /** Names include the stack, since stacks behind separate proxies can use the same ones. */
 function routersOf(spec: ServiceSpec): string[] {
   return routerPrefixes(traefikLabelsOf(spec)).map((prefix) => `${spec.Labels[stackLabel]}/${prefix}`);
-}
-
-/** A network can be exposed to a proxy on the host only after the deploy has created it. */
-function awaitsExposure({ Args }: Finding): boolean {
-  return Args.toExpose !== undefined;
 }

@@ -20,6 +20,7 @@ import {
   traefikLabelsOf,
   usesRelay,
 } from "../model/traefik-config.ts";
+import { claimsOf, type NameClaim } from "./route-claims.ts";
 
 const portLabel = (service: string) => `traefik.http.services.${service}.loadbalancer.server.port`;
 
@@ -45,16 +46,22 @@ const finding = defineFindings(
       `the router ${a.router} of service ${a.service} uses the middleware ${a.middleware}, which no service defines`,
       `Correct the name, or write ${a.middleware}@file if it is in a file`,
     ],
+    "service/proxy-unknown-service": (a: { service: string; target: string }) => [
+      "problem",
+      `a router of service ${a.service} uses the Traefik service ${a.target}, which no service defines`,
+      `Correct the name, or write ${a.target}@file if it is in a file`,
+    ],
     "service/proxy-no-shared-network": (a: {
       service: string;
       proxy: string;
       networks: readonly string[];
       toExpose: string | undefined;
+      isOnHost: boolean;
     }) => [
       "problem",
       `service ${a.service} has Traefik labels, but shares no network with ${a.proxy}`,
       a.toExpose === undefined
-        ? `Add ${a.service} to ${a.networks.length > 0 ? `network ${a.networks.join(" or ")}` : "a network with it"}`
+        ? `${a.isOnHost ? "Remove network_mode, and add" : "Add"} ${a.networks.length > 0 ? `${a.service} to network ${a.networks.join(" or ")}` : "both to a network of their own"}`
         : `Run weft network expose ${a.toExpose} on the proxy's nodes`,
     ],
     "service/proxy-not-enabled": (a: { service: string; proxy: string }) => [
@@ -107,8 +114,9 @@ interface Proxy {
   readonly networks: readonly string[];
 }
 
-/** The cluster's proxies, and the services that have Traefik labels. */
+/** The cluster's services, its proxies, and the services that have Traefik labels. */
 export interface ProxySetup {
+  readonly services: readonly ServiceSpec[];
   readonly proxies: readonly Proxy[];
   readonly backends: readonly ServiceSpec[];
 }
@@ -118,6 +126,7 @@ export function proxySetup(
   all: readonly ServiceSpec[] = serviceTable.list(reader).map(({ spec }) => spec),
 ): ProxySetup {
   return {
+    services: all,
     proxies: all.flatMap((spec) => proxyOf(reader, spec)),
     backends: all.filter((spec) => proxyPortsOf(spec) !== undefined),
   };
@@ -134,7 +143,11 @@ export function proxyWarnings(
 
 /** Reports why Traefik won't route to a service that has its labels. */
 export function routingProblems(spec: ServiceSpec, setup: ProxySetup): readonly Finding[] {
-  return [...whyUnrouted(spec, setup.proxies), ...routerWarnings(spec, setup)];
+  return [
+    ...whyUnrouted(spec, setup.proxies),
+    ...routerWarnings(spec, setup),
+    ...unknownServices(spec, setup),
+  ];
 }
 
 /** If `spec` is a proxy's, reports the backends in other stacks that get no requests. */
@@ -210,6 +223,24 @@ function routerWarnings(spec: ServiceSpec, { proxies, backends }: ProxySetup): r
   });
 }
 
+/** Warns about routers that send their requests to an undefined Traefik service. */
+function unknownServices(spec: ServiceSpec, { proxies, backends }: ProxySetup): readonly Finding[] {
+  const near = proxies.filter((proxy) => reaches(proxy, spec));
+  if (near.length === 0 || proxyPortsOf(spec) === undefined) return [];
+  const namesOf = (one: ServiceSpec) =>
+    claimsOf(one, one.Labels[stackLabel]).names.filter(({ kind }) => kind === "services");
+  const isDefined = ({ protocol, name }: NameClaim) =>
+    backends
+      .filter((one) => near.some((proxy) => reaches(proxy, one)))
+      .flatMap(namesOf)
+      .some((one) => one.protocol === protocol && one.name === name && one.definition !== undefined);
+  return namesOf(spec)
+    .filter((claim) => claim.definition === undefined && !claim.name.includes("@") && !isDefined(claim))
+    .map(({ name }) =>
+      finding("service/proxy-unknown-service", spec.Name, { service: spec.Name, target: name }),
+    );
+}
+
 /** Whether a proxy shares a network with a service. */
 export function reaches(proxy: Proxy, { Container }: ServiceSpec): boolean {
   if (Container.NetworkMode === "host") return proxy.spec.Container.NetworkMode === "host";
@@ -224,19 +255,24 @@ function socketWarnings(reader: StoreReader, service: ServiceRecord): readonly F
     if (!nodeTable.list(reader).some((node) => node.role === "worker" && mayRunOn(service, node))) return [];
     return [finding("service/discovery-on-worker", Name, args)];
   }
-  const settings = providerSettings(service.spec).filter((one) => /^(docker|swarm)\b(?!=false)/.test(one));
-  if (settings.length === 0) return [];
-  if (!usesRelay(service.spec))
-    return service.spec.Container.Command.Mounts.some(({ Target }) => Target.endsWith(".sock"))
-      ? []
-      : [finding("service/proxy-no-socket", Name, args)];
+  if (!usesRelay(service.spec)) return missingSocket(service.spec);
   // The socket would show the relay's networks instead of Traefik's.
-  if (!settings.some((one) => one.startsWith("docker.endpoint"))) return [];
+  if (!providerSettings(service.spec).some((one) => one.startsWith("docker.endpoint"))) return [];
   const relay = serviceTable
     .list(reader)
     .find(({ spec }) => spec.Labels[stackLabel] === Labels[stackLabel] && mounts(spec, isDiscoverySocket));
   if (relay === undefined) return [];
   return [finding("service/proxy-relayed-socket", Name, { ...args, relay: relay.spec.Name })];
+}
+
+/** Reports a Traefik that is set to discover services, and has no socket to ask. */
+export function missingSocket(spec: ServiceSpec): readonly Finding[] {
+  const discovers = providerSettings(spec).some((one) => /^(docker|swarm)\b(?!=false)/.test(one));
+  const hasSocket =
+    usesRelay(spec) || spec.Container.Command.Mounts.some(({ Target }) => Target.endsWith(".sock"));
+  return discovers && !hasSocket
+    ? [finding("service/proxy-no-socket", spec.Name, { service: spec.Name })]
+    : [];
 }
 
 /** Explains why no proxy would route to a service that has Traefik labels. */
@@ -249,9 +285,13 @@ function whyUnrouted(spec: ServiceSpec, proxies: readonly Proxy[]): readonly Fin
   const args = { service: Name, proxy: (near[0] ?? first).spec.Name };
   if (near.length === 0) {
     const toExpose = first.spec.Container.NetworkMode === "host" ? Container.Networks[0]?.Network : undefined;
-    return [
-      finding("service/proxy-no-shared-network", Name, { ...args, networks: first.networks, toExpose }),
-    ];
+    // Another stack's default network has that stack's database on it.
+    const stack = first.spec.Labels[stackLabel];
+    const networks = first.networks.filter(
+      (one) => stack === Labels[stackLabel] || one !== `${stack}_default`,
+    );
+    const isOnHost = Container.NetworkMode === "host";
+    return [finding("service/proxy-no-shared-network", Name, { ...args, networks, toExpose, isOnHost })];
   }
   if (near.every(({ needsOptIn }) => needsOptIn) && !traefikLabelsOf(spec).has("traefik.enable"))
     return [finding("service/proxy-not-enabled", Name, args)];

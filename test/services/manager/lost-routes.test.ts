@@ -20,12 +20,23 @@ const router = { "traefik.http.routers.web.rule": "Host(`a`)" };
 const usesAuth = { ...router, "traefik.http.routers.web.middlewares": "auth" };
 const definesAuth = { "traefik.http.middlewares.auth.basicAuth.users": "a:b" };
 const optIn = ["--providers.docker.exposedByDefault=false"];
+const docker = ["--providers.docker"];
+const oldRouter = { "traefik.http.routers.old.rule": "Host(`a`)" };
+const sendsTo = (name) => ({ ...router, "traefik.http.routers.web.service": name });
+const withoutSocket = traefik(docker);
+withoutSocket.Container.Command.Mounts = [];
 
 /** The last deploy of each case is refused with the message, or accepted if there is none. */
 const cases = {
   "a misspelled middleware": [/middleware auth, which no service/, traefik(), web(router), web(usesAuth)],
   "leaving the proxy's network": [/shares no network/, traefik(), web(router), web(router, "other")],
-  "a new router out of reach": [/shares no network/, traefik(), web(router, "other")],
+  "a misspelled service": [/Traefik service wbe, which no/, traefik(), web(router), web(sendsTo("wbe"))],
+  "a renamed router with a mistake": [/middleware auth/, traefik(), web(oldRouter), web(usesAuth)],
+  "a new router that the proxy ignores": [/traefik.enable=true/, traefik(optIn), web(router)],
+  "a proxy that loses its socket": [/no Docker socket/, traefik(docker), web(router), withoutSocket],
+  "a default service name": [undefined, traefik(), web(router), web(sendsTo("web-shop"))],
+  "a new router on a network that the proxy joins later": [undefined, traefik(), web(router, "other")],
+  "a dashboard whose middleware comes later": [undefined, traefik([], "public", usesAuth)],
   "a proxy that leaves a network": [/shares no network/, traefik(), web(router), traefik([], "other")],
   "a proxy that starts to need a label": [/traefik.enable=true/, traefik(), web(router), traefik(optIn)],
   "a proxy that changes providers": [/deploy.labels/, traefik(), web(router), traefik(["--providers.swarm"])],
@@ -71,3 +82,19 @@ for (const [name, [message, ...specs]] of Object.entries(cases))
       ? assert.rejects(last, { code: "TRAEFIK_UNROUTABLE", message })
       : assert.doesNotReject(last));
   });
+
+test("removes a stack while a service outside any stack defines a middleware", async () => {
+  const world = await worldOf(1);
+  const networks = [{ name: "public", ipv6: false, internal: false, subnets: [], options: {}, labels: {} }];
+  await world.services.deploy({ name: "door", services: [traefik()], networks, prune: false });
+  await world.services.create({ ...web(definesAuth), Name: "auth" });
+  await world.services.deploy({ name: "shop", services: [web(usesAuth)], networks: [], prune: false });
+  await world.services.deploy({ name: "shop", services: [], networks: [], prune: true });
+  assert.deepEqual(
+    world.services
+      .all()
+      .map(({ spec }) => spec.Name)
+      .sort(),
+    ["auth", "door_traefik"],
+  );
+});
