@@ -24,7 +24,7 @@ export interface Build {
   /** A key that weft can't pass to the builder, which makes the build impossible. */
   readonly unsupportedKey?: string;
   /** The `pull_policy`. With `missing` and `never`, an existing image is used instead of building. */
-  readonly policy: "build" | "missing" | "never";
+  readonly policy: "unset" | "build" | "missing" | "never";
   /** Additional names for the image. */
   readonly tags: readonly string[];
   /** Other services' builds that this one uses, keyed by build context name. */
@@ -107,7 +107,7 @@ function buildOf(
     file: path,
     inlineDockerfile,
     canPull,
-    policy: policies[pull ?? "build"],
+    policy: pull === undefined ? "unset" : policies[pull],
     tags: build.get("tags")?.texts() ?? [],
     bases,
     env: Object.fromEntries(variables.map((name) => [name, variableIn(project.variables, name)])),

@@ -82,7 +82,7 @@ export class Builder {
 
   /** Whether an existing image replaces the build. Like Compose, tries to pull it if the policy allows. */
   async reuse(image: string, { policy, canPull, options }: Build): Promise<boolean> {
-    if (policy === "build") return false;
+    if (policy === "build" || policy === "unset") return false;
     if ((await this.#query(["image", "inspect", withTag(image)])) !== undefined) return true;
     if (policy === "never" || !canPull) return false;
     const platform = options.filter((option) => option.startsWith("--platform="));

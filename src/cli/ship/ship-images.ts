@@ -23,7 +23,7 @@ import { uploadImage } from "./upload-image.ts";
 import { withCleanup } from "./with-cleanup.ts";
 
 export interface ShipOptions extends RegistryOptions {
-  /** False for `--no-build`. */
+  /** True for `--build`, and false for `--no-build`. */
   readonly build?: boolean;
   /** Builds and pins images, but uploads nothing and moves no tags. */
   readonly dryRun?: boolean;
@@ -61,10 +61,10 @@ export async function shipImages(
       const saved = byTag.get(tag) ?? (await saveImage(context, builder, tag, scratch));
       if (saved === undefined) {
         const problem = `the local copy of image ${image} is incomplete`;
-        const mayPull =
+        const isInRegistry =
           build === undefined &&
           (await sourceOf(context, { Name: image, Id: "", Origin: "unknown" })).InRegistry;
-        if (!mayPull)
+        if (!isInRegistry)
           throw new WeftError("IMAGE_UNAVAILABLE", `${problem}. To fix it, ${incompleteImageAdvice}`);
         await context.printWarnings([`service ${spec.Name} will use the registry's image: ${problem}`]);
         continue;
@@ -152,11 +152,10 @@ async function findSources(
     }
     const obstacle = buildObstacle(build, builder, options, context.environment.env);
     if (obstacle === undefined) sources.set(spec, { image, build });
-    // A registry's image may be older than the source here, so only the user or the file can choose it.
-    else if (!build.canPull || (obstacle.kind === "cannot-build" && build.policy === "build"))
+    else if (!mayPull(build, obstacle, options))
       throw new WeftError(
         "BUILD_FAILED",
-        `cannot build service ${spec.Name}: ${obstacle.reason}. To pull an image instead, ${build.canPull ? "pass --no-build" : "set the image key"}`,
+        `cannot build service ${spec.Name}: ${obstacle.reason}. To pull an image instead, ${build.canPull ? "set pull_policy: always, or pass --no-build" : "set the image key"}`,
       );
     else if (obstacle.kind !== "turned-off")
       await context.printNotes([
@@ -192,6 +191,13 @@ async function sourceOf(context: CliContext, image: LocalImage): Promise<ImageSo
   return context.client.imageSource({ ...image, AuthConfig: AuthConfigs[0] });
 }
 
+/** A registry's image may be older than the source, so it stands in only on request, or where there is no source. */
+function mayPull({ canPull, policy }: Build, { kind }: BuildObstacle, options: ShipOptions): boolean {
+  if (!canPull) return false;
+  if (kind === "turned-off" || policy === "missing") return true;
+  return kind === "no-source" && policy === "unset" && options.build !== true;
+}
+
 /** Why an image isn't built. */
 interface BuildObstacle {
   readonly kind: "turned-off" | "no-source" | "cannot-build";
@@ -209,12 +215,13 @@ function buildObstacle(
   if (isAbsolute(context) && !existsSync(context))
     return { kind: "no-source", reason: `build context ${context} does not exist` };
   // With `build: .`, the context exists even if only the Compose file was copied to the server.
-  const files =
-    file === undefined
-      ? ["Dockerfile", "dockerfile", "Containerfile"].map((name) => join(context, name))
-      : [file];
+  const defaults = ["Dockerfile", "dockerfile", "Containerfile"].map((name) => join(context, name));
+  const files = file === undefined ? defaults : [file];
   if (isAbsolute(context) && inlineDockerfile === undefined && !files.some(existsSync))
-    return { kind: "no-source", reason: `${files[0]} does not exist` };
+    return {
+      kind: defaults.some(existsSync) ? "cannot-build" : "no-source",
+      reason: `${files[0]} does not exist`,
+    };
   if (unsupportedKey !== undefined)
     return { kind: "cannot-build", reason: `${unsupportedKey} is not supported` };
   if (builder === undefined)

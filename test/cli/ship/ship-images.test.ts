@@ -116,7 +116,24 @@ for (const [reason, context, env, flags, warning] of [
     assert.match(failed.stderr, /cannot build service shop_web/);
   });
 
+test("doesn't pull against --build or pull_policy", async (t) => {
+  for (const [rest, flags] of [
+    ["build: /missing", "--build "],
+    ["build: /missing, pull_policy: build", ""],
+    ["build: $APP, pull_policy: never", ""],
+  ]) {
+    const { status, images } = await deploy(
+      t,
+      `web: { image: app, ${rest} }`,
+      { env: { FAILS: "version" } },
+      flags,
+    );
+    assert.deepEqual([status, images], [1, []], rest);
+  }
+});
+
 for (const [reason, build, env, message] of [
+  ["the Dockerfile's name is misspelled", "{ context: $APP, dockerfile: prd }", {}, /prd does not exist/],
   ["Docker is not running", "$APP", { FAILS: "version" }, /neither Docker nor Podman.*pass --no-build/],
   [
     "a key is unsupported",
