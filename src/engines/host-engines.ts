@@ -191,7 +191,7 @@ export class HostEngines implements EngineOperations {
     if (hidden.length > 0)
       throw new WeftError(
         "ENGINE",
-        `cannot add podman: Podman 4 has to switch to CNI, which would cut off the containers on its networks ${hidden.join(", ")}. Upgrade to Podman 5, or pass --force and then recreate these networks`,
+        `cannot add podman: Podman 4 has to switch to CNI, which would cut off the containers on its networks ${hidden.join(", ")}. Upgrade to Podman 5, or remove those containers, pass --force, and recreate the networks`,
       );
     const record = { name: "podman", socket, backend } as const;
     const isNew = this.#record("podman")?.backend !== backend;
