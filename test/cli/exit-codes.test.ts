@@ -387,3 +387,18 @@ test("does not issue or rotate a token if --ttl is out of range", async () => {
     assert.deepEqual([status, calls], [1, []]);
   }
 });
+
+test("doctor doesn't present a note as something to do", async () => {
+  const common = { Code: "kernel-feature", Reason: "kernel-feature/test", Args: {}, Certainty: "observed" };
+  const note = {
+    ...common,
+    Subject: "ipvlan",
+    Check: "ipvlan",
+    Level: "note",
+    Found: "missing",
+    Advice: "load it",
+  };
+  const { status, stdout } = await weft(["doctor"], { service: { doctor: async () => [note] } });
+  assert.equal(status, 0);
+  assert.match(stdout, /missing\n\nFor your information:\nipvlan: load it\n$/);
+});

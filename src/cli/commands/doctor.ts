@@ -86,10 +86,17 @@ function clusterFindings(lists: readonly NodeList<Finding>[]): readonly OnNode<F
 
 /** Advice is printed below the table, because it would make the rows too wide for a terminal. */
 function adviceLines(findings: readonly Finding[]): readonly OutputLine[] {
-  const texts = new Set(
-    findings.filter(({ Advice }) => Advice !== "").map(({ Check, Advice }) => `${Check}: ${Advice}`),
+  const sections = Map.groupBy(
+    findings.filter(({ Advice }) => Advice !== ""),
+    ({ Level }) => (Level === "problem" || Level === "warning" ? "What to do:" : "For your information:"),
   );
-  return texts.size === 0 ? [] : ["", "What to do:", ...texts].map((text) => ({ text }));
+  return [...sections]
+    .flatMap(([title, some]) => [
+      "",
+      title,
+      ...new Set(some.map(({ Check, Advice }) => `${Check}: ${Advice}`)),
+    ])
+    .map((text) => ({ text }));
 }
 
 /** Falls back to local checks if the daemon is down, since a host problem may be the cause. */
