@@ -157,6 +157,7 @@ export const longGroups: readonly string[] = ["faults", "peers", "guides", "fast
 
 /** These count failed requests or wait for elections. A second lab on the same two cores would starve their daemons. */
 export const runsAlone: readonly string[] = [
+  "test/e2e/cluster/dns-restart.full.test.ts",
   "test/e2e/cluster/encryption/default.full.test.ts",
   "test/e2e/cluster/managers.full.test.ts",
   "test/e2e/cluster/rollouts.full.test.ts",

@@ -20,7 +20,7 @@ export function runSlowShutdown(fixture: ClusterFixture, { hasInit = true } = {}
       await registry.push("postgres:1", postgresImage()),
       await registry.push("shell:1", debianImage([], [], {})),
     ];
-    const deploy = (services: Record<string, object>, VERSION: string) => {
+    const deploy = (services: Record<string, object>, VERSION: string, ...flags: string[]) => {
       const common = {
         environment: { VERSION, POSTGRES_PASSWORD: "secret" },
         deploy: {
@@ -35,7 +35,7 @@ export function runSlowShutdown(fixture: ClusterFixture, { hasInit = true } = {}
         ),
         volumes: Object.fromEntries(entries.map(([name]) => [name, {}])),
       });
-      return weft("stack deploy --prune --with-registry-auth -c test.yaml slow".split(" "));
+      return weft([..."stack deploy --prune --with-registry-auth -c test.yaml slow".split(" "), ...flags]);
     };
     const exec = (name: string, ...args: string[]) => manager.ok("service", "exec", `slow_${name}`, ...args);
     const sql = (statement: string) => exec("postgres", "psql", "-XAtqc", statement);
@@ -76,7 +76,7 @@ export function runSlowShutdown(fixture: ClusterFixture, { hasInit = true } = {}
     assert.deepEqual(counts, ["1000", "1000"]);
 
     const stuck = script(`trap 'echo got TERM' TERM; ${idle}`, { stop_grace_period: "20s" });
-    await deploy({ stuck }, "1");
+    await deploy({ stuck }, "1", "--abandon-data");
     const restart = manager.weft("service", "restart", "slow_stuck");
     const log = async () => (await manager.ok("service", "logs", "slow_stuck")).match(/got TERM/g) ?? [];
     await until("the task has got its stop signal", async () => (await log()).length > 0);
