@@ -21,7 +21,7 @@ services:
       PGHOST: db
       PGUSER: postgres # POSTGRES_USER, if the database sets it
       PGDATABASE: postgres # POSTGRES_DB, or else POSTGRES_USER
-      RESTIC_REPOSITORY: ${RESTIC_REPOSITORY:?set it in .env}
+      RESTIC_REPOSITORY: ${RESTIC_REPOSITORY:?set it to the address of your bucket}
       RESTIC_PASSWORD_FILE: /run/secrets/restic_password
       RESTIC_HOST: app # restic applies retention per hostname, and every run has a new one
       AWS_SHARED_CREDENTIALS_FILE: /run/secrets/s3_credentials

@@ -7,6 +7,7 @@ services:
 
   restore:
     extends: { file: compose.yaml, service: backup }
+    profiles: !reset []
     x-weft-schedule: !reset null
     command: [restore, "${SNAPSHOT:-latest}"]
     environment:
