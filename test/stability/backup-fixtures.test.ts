@@ -22,6 +22,10 @@ const digests = {
   "1.0.0-rc.2-lab/worker.mdb.gz": "4774905ca1e1a4e0",
   "1.0.0-rc.2/cluster.jsonl.gz": "0b9ddf57832b022c",
   "1.0.0-rc.2/store.mdb.gz": "a130c0c7e05a170f",
+  "1.0.0-rc.3-lab/cluster.jsonl.gz": "e0611a1ed70e37dc",
+  "1.0.0-rc.3-lab/manager.mdb.gz": "26e28d8206ff8678",
+  "1.0.0-rc.3-lab/standalone.mdb.gz": "6f651044a7e32a59",
+  "1.0.0-rc.3-lab/worker.mdb.gz": "9e659e79465ff810",
 };
 
 test("the backups of earlier versions are never replaced or removed", () => {

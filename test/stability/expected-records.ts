@@ -2,13 +2,15 @@
 // backups. The others are from one manager with the networks `front` and `back` and the service `db`.
 
 import assert from "node:assert/strict";
-import { networkTable } from "../../src/cluster/records/records.ts";
+import { networkTable, nodeTable } from "../../src/cluster/records/records.ts";
 import { parseContainer } from "../../src/containers/container-registry.ts";
 import { imageTable } from "../../src/containers/images/index.ts";
 import { volumeTable } from "../../src/containers/volumes/index.ts";
 import { DirStore, type Store, type StoreReader } from "../../src/core/store/index.ts";
+import { webhookTable } from "../../src/diagnostics/notifications/records.ts";
 import { Tables } from "../../src/network/cnm/records/tables.ts";
 import { policyTable } from "../../src/policy/cluster-policies.ts";
+import { deployTable } from "../../src/services/model/deploys.ts";
 import { serviceTable, taskTable } from "../../src/services/model/records.ts";
 import { templateOf } from "../../src/services/scheduler/task-template.ts";
 import { dataTable as secretDataTable, secretTable } from "../../src/services/secrets/records.ts";
@@ -50,7 +52,7 @@ function secretsIn(store: StoreReader): Record<string, string> {
 function storageIn(store: StoreReader): readonly string[] {
   const lines = storageTable.list(store).map(({ source, node, state, users }) => {
     const uses = users.map(({ service, slot, target }) => ` ${service}.${slot}:${target}`);
-    return `${source} on ${node.hostname}, ${state}:${uses.join("")}`;
+    return `${source} on ${node.hostname}, ${state}:${uses.sort().join("")}`;
   });
   return lines.sort();
 }
@@ -78,9 +80,23 @@ function assertSmallCluster(store: StoreReader): void {
   assert.deepEqual(storageIn(store), ["data on node1, current: db.1:/mnt"]);
 }
 
+/** The stack `extra` has what earlier releases can't store. */
+const isCommon = (name: string) => !name.startsWith("extra_");
+
+/** Whether a backup, or its directory, is from 1.0.0-rc.3 or later. */
+export const hasRc3Records = (name: string) => !/^1\.0\.0-rc\.[12]\b/.test(name);
+
+function assertRc3Records(store: StoreReader): void {
+  assert.equal(webhookTable.get(store, "chat")?.url, "http://127.0.0.1:9/hook");
+  assert.equal(deployTable.list(store).filter(({ stack }) => stack === "extra").length, 2);
+  assert.ok(serviceTable.find(store, "name", "extra_nightly")[0]?.spec.Schedule);
+  assert.match(storageIn(store).join("\n"), /^extra_cache\.anonymous\.cache on node\d, current/m);
+  assert.ok(nodeTable.list(store).every(({ wireguard }) => wireguard !== undefined));
+}
+
 function assertLabCluster(store: StoreReader): void {
   const names = serviceTable.list(store).map(({ spec }) => spec.Name);
-  assert.deepEqual(names.sort(), [
+  assert.deepEqual(names.filter(isCommon).sort(), [
     "app_agent",
     "app_db",
     "app_files",
@@ -93,7 +109,7 @@ function assertLabCluster(store: StoreReader): void {
   assert.deepEqual(policyTable.get(store, "db")?.policy.ingress, [
     { from: [{ service: "app_web" }], ports: [5432] },
   ]);
-  assert.deepEqual(storageIn(store), [
+  assert.deepEqual(storageIn(store).filter(isCommon), [
     "/var/lib/cache on node1, current: app_web.1:/cache app_web.2:/cache",
     "/var/lib/uploads on node2, current: app_files.1:/uploads",
     "app_data on node2, current: app_db.1:/data",
@@ -109,6 +125,7 @@ function assertLabCluster(store: StoreReader): void {
 export function assertClusterRecords(name: string, store: StoreReader): void {
   if (name.includes("-lab/")) assertLabCluster(store);
   else assertSmallCluster(store);
+  if (hasRc3Records(name)) assertRc3Records(store);
 }
 
 /** Checks for a host's own records, by the name of the backup's file. */

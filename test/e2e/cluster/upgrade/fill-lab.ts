@@ -4,8 +4,8 @@ import { installDocker, shell } from "../engines.ts";
 import type { ClusterFixture, TestNode } from "../test-cluster.ts";
 import type { ReleaseUser } from "./release-user.ts";
 
-/** Makes the nodes a manager, a worker and a standalone host, and creates one of everything that weft stores. */
-export async function fillLab(fixture: ClusterFixture, user: ReleaseUser): Promise<void> {
+/** Makes the nodes a manager, a worker and a standalone host, and creates one of everything that every release stores. Returns the image. */
+export async function fillLab(fixture: ClusterFixture, user: ReleaseUser): Promise<string> {
   const [manager, worker, standalone] = fixture.nodes;
   await user.install();
   const Cmd = ["httpd", "-f"];
@@ -14,6 +14,7 @@ export async function fillLab(fixture: ClusterFixture, user: ReleaseUser): Promi
   await addDockerContainer(fixture, user, standalone);
   await user.formCluster([manager, worker]);
   await fillCluster(fixture, user, image);
+  return image;
 }
 
 async function fillHost(user: ReleaseUser, node: TestNode, image: string): Promise<void> {
