@@ -31,6 +31,8 @@ export async function startLxcHost(netns: TestNetns, number: number): Promise<Lx
   chmodSync(dir, 0o755);
   createRootfs(rootfs);
   netns.exec("chown", "-hR", `${firstId}:${firstId}`, rootfs);
+  // For wireguard-go. The container's root user can't open this machine's own node if udev hasn't set its mode.
+  netns.exec("mknod", "--mode", "666", join(dir, "tun"), "c", "10", "200");
   writeFileSync(join(dir, "config"), configOf(rootfs, number));
   const hadPivot = findCgroups("lxc.pivot").length > 0; // LXC creates this cgroup and never removes it
   const init = ["tini-static", "--", "sh", "-ec", boot];
@@ -93,7 +95,7 @@ lxc.uts.name = lxc${number}
 lxc.rootfs.path = dir:${rootfs}
 lxc.mount.auto = cgroup:rw:force
 lxc.mount.entry = tmpfs run tmpfs nosuid,nodev,mode=755
-lxc.mount.entry = /dev/net/tun dev/net/tun none bind,create=file
+lxc.mount.entry = ${rootfs}/../tun dev/net/tun none bind,create=file
 lxc.mount.entry = /usr usr none rbind,ro,create=dir
 lxc.mount.entry = ${process.cwd()} opt/weft none rbind,ro,create=dir
 lxc.mount.entry = ${process.execPath} opt/bin/node none bind,ro,create=file
